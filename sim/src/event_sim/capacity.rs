@@ -210,6 +210,13 @@ impl World<'_> {
         let &Oversized { resource, room, .. } = oversized;
         let members = self.case.cluster_of(id).filter_map(|member| self.node(member));
         let used = members.map(|node| size_in(resource, node)).max().unwrap_or(0);
+        let is_standby =
+            self.node(id).is_some_and(|it| it.tables().following().standby_source().is_some());
+        let sources = if is_standby {
+            self.case.nodes_of(self.case.side_of(id).other()).len() / self.case.cluster_size()
+        } else {
+            0
+        };
         let (now, host) = (self.now(id), &mut self.hosts[id]);
         let Some(node) = host.node.as_mut() else { return u64::MAX };
         node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });
@@ -225,7 +232,8 @@ impl World<'_> {
                 // Nodes with the same keys may count different sizes, and the leader decides by its own.
                 let bytes = node.databases().memory().0 + room;
                 host.memory_limit = MemoryLimit { bytes, evicts: false };
-                EXCESS
+                // A standby also takes all that the shards of its source have room for.
+                EXCESS + sources as u64 * (room + EXCESS)
             }
         };
         self.on_capacity_changed(id);

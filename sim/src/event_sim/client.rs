@@ -334,6 +334,15 @@ impl World<'_> {
         self.net.schedule(self.net.now_us, Event::Wake(id));
     }
 
+    fn check_refusal(&mut self, index: usize) {
+        let entry = &self.history[index];
+        let (host, now) = (&self.hosts[entry.node], self.now(entry.node));
+        let names_problem =
+            || host.node.as_ref().is_none_or(|it| !it.problem_names(now).is_empty());
+        let judged = self.refusals.check(entry, host.incarnation, names_problem);
+        self.note_claim(judged);
+    }
+
     /// Checks the last entry in `step`, a range of the history, if that entry is a WAIT.
     fn check_wait(&mut self, step: Range<usize>) {
         let step = &self.history[step];

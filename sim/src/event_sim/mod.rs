@@ -134,8 +134,7 @@ struct World<'c> {
     repair_passes: RepairPasses,
     /// The first wrong claim of a node.
     false_claim: Option<Failure>,
-    /// By node.
-    refusals: BTreeMap<usize, refusals::Refusals>,
+    refusals: refusals::Refusals,
     acl_files: acl_files::AclFiles,
     users_at_start: Option<users::UsersAtStart>,
     /// The keys that replicas hold while clients list them, for checking SCAN and KEYS.
@@ -230,7 +229,7 @@ impl<'c> World<'c> {
             directory_ids: DirectoryIds::default(),
             repair_passes: RepairPasses::default(),
             false_claim: None,
-            refusals: BTreeMap::new(),
+            refusals: refusals::Refusals::default(),
             acl_files: acl_files::AclFiles::new(&case.config),
             users_at_start: None,
             watches: Watches::default(),

@@ -78,7 +78,7 @@ fn the_oracles_find_a_standing_that_is_not_enforced_or_not_shown() {
 
 #[test]
 fn a_late_request_of_a_killed_promotion_does_not_undo_the_way_back() {
-    for word in ["HANDOVER", "START", "STOP"] {
+    for word in ["FENCED", "START", "STOP"] {
         let report = run_case(&with_late_request(there_and_back(0), word), Simulator::Event, false);
         assert_eq!(report.failure, None, "{word}");
         assert_eq!(report.coverage.seen["faults of promote and demote"], 1, "{word}");

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     store::strong::{
-        Following, HANDOVER_STREAM, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME,
+        FENCE_STREAM, Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME,
         STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing, StrongDb,
     },
     tx::Tx,
@@ -36,7 +36,8 @@ const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have y
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "follow" -2 Server [] "" ""
-        "FOLLOW START|APPLY|SET|STATUS|STOP|SYNCED ..." "Repeat the writes of another server, for quorate import --follow";
+        "FOLLOW START|APPLY|SET|STATUS|STOP|SYNCED ..."
+        "Repeat the writes of another server, for quorate import --follow";
 };
 
 pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
@@ -52,7 +53,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
         "FOLLOW SET epoch CHECK|WATCH value" "Store what quorate promote asks of the feeder, or what that has found"
         => Function(set);
     "follow|start" -3 Server [] "admin noscript" ""
-        "FOLLOW START source [epoch [HANDOVER [stream position ...]]|IFEPOCH epoch]"
+        "FOLLOW START source [epoch [FENCED [stream position ...]]|IFEPOCH epoch]"
         "Refuse all writes but FOLLOW APPLY, and stop expiring and evicting keys"
         => Function(start);
     "follow|status" 2 Server [] "admin noscript" ""
@@ -77,7 +78,7 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
     if !tx.tables().shard_state().is_none_or(is_settled) {
         return Err(Fixed(SLOTS_MOVE));
     }
-    let hands_over = word(args, 4).eq_ignore_ascii_case(b"handover");
+    let hands_over = word(args, 4).eq_ignore_ascii_case(b"fenced");
     if !hands_over && check_epoch(tx, args, 3)?.max(4) < args.len() {
         return Err(arity(Spec::of(args)?));
     }
@@ -122,7 +123,7 @@ fn hand_over<'a>(tx: &mut Tx<'_>, source: &str, args: Args<'a>) -> Done<'a> {
         return if is_done { Ok(()) } else { Err(Fixed(OTHER_EPOCH)) };
     }
     become_standby(tx, source, epoch)?;
-    tx.set_position(HANDOVER_STREAM.as_bytes(), b"1");
+    tx.set_position(FENCE_STREAM.as_bytes(), b"1");
     for (stream, position, id, offset) in positions {
         if !tx.following().has_reached(stream, id, offset) {
             tx.set_position(stream, position);

@@ -14,7 +14,7 @@ use base::{
 pub const NO_COPY: &str =
     "LOADING this cluster has no complete copy of its source yet; quorate status shows why";
 
-/// Returns the error for a command of a client, if the standing of the shard forbids it. DBSIZE shows how far a copy is.
+/// Returns the error for a command of a client, if the standing of the shard forbids it. DBSIZE is always allowed.
 #[inline]
 pub(super) fn refusal(tx: &mut Tx<'_>, called: &Spec) -> Option<String> {
     if tx.refuses_writes() && called.is("write") {

@@ -18,7 +18,7 @@ pub const PARTIAL_POSITION: &str = "copy:";
 /// The start of the name of a stream that does not concern the visible databases.
 pub const STAGED_STREAM: &str = "new:";
 /// A source has this stream from when it hands over to its standby until it has begun to follow that.
-pub const HANDOVER_STREAM: &str = "new:handover";
+pub const FENCE_STREAM: &str = "new:fence";
 
 /// What a cluster is to its clients and to other clusters. It is a function of the following state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -206,7 +206,7 @@ impl Following {
         let mut positions = visible.map(|(_, position)| position).peekable();
         if !self.is_on() {
             Standing::Open
-        } else if !self.position(HANDOVER_STREAM.as_bytes()).is_empty() {
+        } else if !self.position(FENCE_STREAM.as_bytes()).is_empty() {
             Standing::Fenced
         } else if positions.peek().is_none() {
             // A standby without positions has no keys, or only those that it has been told to give up.
@@ -244,9 +244,9 @@ mod tests {
             ("two", "", Fenced),
             (" epoch", "\x02\0\0\0\0\0\0\0", Fenced),
             ("", "quorate://a:1", Copying),
-            (HANDOVER_STREAM, "1", Fenced),
+            (FENCE_STREAM, "1", Fenced),
             ("one", "id:7", Fenced),
-            (HANDOVER_STREAM, "", Standby),
+            (FENCE_STREAM, "", Standby),
             ("", "", Open),
         ] {
             following.replace(stream.as_bytes(), value.as_bytes());

@@ -54,8 +54,8 @@ pub use collection::{
 };
 pub use database::{Counts, Found};
 pub use following::{
-    Following, HANDOVER_STREAM, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX,
-    STAGED_STREAM, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
+    FENCE_STREAM, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STAGED_STREAM,
+    STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
 };
 pub use indexes::{ChangedKeys, IndexLimits, IndexState, Indexes, LocalIndex, Pace, Scan};
 pub use large::LargeChange;

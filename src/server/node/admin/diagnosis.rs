@@ -17,16 +17,8 @@ use base::{
     time::Now,
 };
 
-impl Node {
-    /// Returns the names of the problems that the status shows.
-    #[must_use]
-    pub fn problem_names(&self, now: Now) -> Vec<&'static str> {
-        problems(self, now).iter().map(|problem| problem.kind.name()).collect()
-    }
-}
-
 /// Returns the current problems of this node.
-pub(super) fn problems(node: &Node, now: Now) -> Vec<Problem> {
+pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     if planted(Mutant::HidesProblems) {
         return Vec::new();
     }

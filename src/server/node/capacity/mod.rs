@@ -182,8 +182,8 @@ impl Capacity {
         headroom
     }
 
-    /// Returns the error for a request of `size` bytes that adds data, if its size alone shows that this node has no
-    /// room for it.
+    /// Returns the error for a request of `size` bytes that adds data to the strong databases, if its size alone shows
+    /// that this node has no room for it.
     pub(crate) fn shortage_for(
         &self,
         databases: Databases<'_>,
@@ -192,10 +192,20 @@ impl Capacity {
     ) -> Option<&'static str> {
         if Headroom::is_small(size as i64, settings.memory_excess as i64) {
             return None;
-        } else if size as i64 > self.disk.usable() - room_kept(databases) {
+        }
+        self.shortage_for_large(databases, &of_strong(databases, settings), size)
+    }
+
+    fn shortage_for_large(
+        &self,
+        databases: Databases<'_>,
+        settings: &Settings,
+        size: usize,
+    ) -> Option<&'static str> {
+        if size as i64 > self.disk.usable() - room_kept(databases) {
             return Some(EXCEEDS_DISK);
         }
-        let (size, limit) = (size as u64, of_strong(databases, settings).data_limit());
+        let (size, limit) = (size as u64, settings.data_limit());
         if size <= settings.data_excess() || limit == 0 {
             return None;
         }
@@ -226,7 +236,10 @@ impl Capacity {
                 return Some(if fits_alone { EXCEEDS_SHARE } else { EXCEEDS_DISK });
             }
         }
-        self.shortage_for(databases, settings, size)
+        if Headroom::is_small(size as i64, settings.memory_excess as i64) {
+            return None;
+        }
+        self.shortage_for_large(databases, settings, size)
     }
 
     fn memory_shortage(

@@ -67,8 +67,8 @@ impl Node {
         sentinel.guard = guard;
     }
 
-    /// Publishes the sentinel events of this turn. A node that is cut off or no longer open disconnects clients, so that
-    /// they query a sentinel again.
+    /// Publishes the sentinel events of this turn. A node that is cut off or no longer open disconnects clients, so
+    /// that they query a sentinel again.
     pub(crate) fn run_sentinel(&mut self, now: Now) {
         self.update_sentinel(now);
         let Some(sentinel) = &mut self.sentinel else { return };

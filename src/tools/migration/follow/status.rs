@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::slot::SLOTS;
 use client::{LeaderClient, Remote, Targets, Value};
-use data::store::strong::{HANDOVER_STREAM, STAGED_STREAM, STANDBY_SCHEME};
+use data::store::strong::{FENCE_STREAM, STAGED_STREAM, STANDBY_SCHEME};
 use tool::Failure;
 
 use super::position::Position;
@@ -37,7 +37,7 @@ impl ShardStatus {
 
     /// Whether the shard was the source of a planned switch, and has not begun to follow its successor.
     pub(crate) fn hands_over(&self) -> bool {
-        self.staged.contains_key(HANDOVER_STREAM)
+        self.staged.contains_key(FENCE_STREAM)
     }
 
     /// Whether the shard refuses writes in favour of another cluster, and has only its own keys.

@@ -5,12 +5,12 @@
 use std::{sync::Arc, time::Duration};
 
 use client::{ConnectOptions, LazyOptions, LeaderClient, Nodes, Target, Targets};
-use data::store::strong::{Following, StrongDb};
+use data::store::strong::Following;
 use tool::{Failure, output::keys, runtime};
 
-use super::{count_keys, find_node, former_source, open_source, way_back};
+use super::{count_keys, everything, find_node, former_source, open_source, way_back};
 use crate::follow::{
-    self, Observer, Selection,
+    self, Observer,
     mirror::addresses,
     status::{self, ShardStatus},
 };
@@ -118,15 +118,5 @@ impl Feeder<'_> {
             )));
         }
         cluster.call(&["FOLLOW", "START", &addresses::describe(&**source), "1"]).map(drop)
-    }
-}
-
-/// Returns what a standby copies.
-pub(super) fn everything() -> Selection {
-    Selection {
-        databases: StrongDb::all().map(|db| (db.number().into(), db.number())).collect(),
-        is_explicit: false,
-        skips_functions: false,
-        skips_unsupported: false,
     }
 }

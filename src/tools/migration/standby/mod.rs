@@ -14,6 +14,7 @@ use data::store::strong::StrongDb;
 use tool::{Failure, output::escape_controls, runtime};
 
 use crate::follow::{
+    Selection,
     mirror::addresses,
     source::{SentinelAccess, Source},
     status::{self, ShardStatus},
@@ -180,4 +181,14 @@ fn not_fed(standby: &LeaderClient<'_>) -> Failure {
         "{} does not catch up with its source: {why}",
         standby.nodes.addresses[0]
     ))
+}
+
+/// Returns what a standby copies.
+fn everything() -> Selection {
+    Selection {
+        databases: StrongDb::all().map(|db| (db.number().into(), db.number())).collect(),
+        is_explicit: false,
+        skips_functions: false,
+        skips_unsupported: false,
+    }
 }

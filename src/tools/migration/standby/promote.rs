@@ -16,10 +16,8 @@ use tool::{
 };
 
 use super::{
-    FIRST_PROBE_TIMEOUT, POLL_INTERVAL, age, await_feeder,
-    feeder::everything,
-    find_node, former_source, has_settled, next_epoch, not_fed, open_source, own_addresses,
-    problem,
+    FIRST_PROBE_TIMEOUT, POLL_INTERVAL, age, await_feeder, everything, find_node, former_source,
+    has_settled, next_epoch, not_fed, open_source, own_addresses, problem,
     way_back::{self, Logs},
     with_members,
 };
@@ -278,8 +276,8 @@ impl Promote {
         Ok(())
     }
 
-    /// Opens a cluster with the keys that it has, and gives the field [`Following::WATCH`] this value. Returns the age of
-    /// its copy.
+    /// Opens a cluster with the keys that it has, and gives the field [`Following::WATCH`] this value. Returns the age
+    /// of its copy.
     fn open_alone(
         &self,
         standby: &mut LeaderClient<'_>,
@@ -382,7 +380,7 @@ fn check_is_closed(standby: &mut LeaderClient<'_>, epoch: u64) -> Result<(), Fai
     Ok(())
 }
 
-/// Makes the fenced source the standby of `successor`, at the positions `ends`. It stays in the epoch of an earlier run.
+/// Makes the fenced source the standby of `successor`, at the positions `ends`. It keeps an earlier run's epoch.
 fn hand_over(
     source: &mut LeaderClient<'_>,
     successor: &str,
@@ -391,13 +389,13 @@ fn hand_over(
     let shards = status::fetch(source)?;
     let begun = shards.iter().find(|shard| shard.standby_source().is_some());
     let epoch = begun.map_or_else(|| next_epoch(&shards), |shard| shard.epoch).to_string();
-    let mut request = vec!["FOLLOW", "START", successor, &epoch, "HANDOVER"];
+    let mut request = vec!["FOLLOW", "START", successor, &epoch, "FENCED"];
     request.extend(ends.iter().map(String::as_str));
     let reply = source.request(&request)?;
     if reply.error().is_none() {
         return Ok(());
     }
-    // An earlier release lacks HANDOVER, and makes a new copy.
+    // An earlier release lacks FENCED, and makes a new copy.
     let is_earlier = reply.error().is_some_and(|why| why.starts_with("ERR wrong number"));
     source.call(if is_earlier { &request[..4] } else { &request }).map(drop)
 }

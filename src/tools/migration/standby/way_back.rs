@@ -11,7 +11,7 @@ use tool::{
     output::{escape_controls, warn},
 };
 
-use super::{POLL_INTERVAL, feeder::everything, find_node, open_source};
+use super::{POLL_INTERVAL, everything, find_node, open_source};
 use crate::follow::{
     age,
     mirror::accounts::Accounts,

@@ -79,7 +79,7 @@ fn check_status(world: &World<'_>) -> Result<(), Failure> {
         let is_partial = own.positions().any(|(_, position)| position.starts_with(b"copy:"));
         let is_empty = own.positions().all(|(stream, _)| stream.starts_with(b"new:"));
         let expected = match own.epoch() {
-            1 if own.is_on() && (is_partial || is_empty) => "copy_incomplete",
+            1 if own.standby_source().is_some() && (is_partial || is_empty) => "copy_incomplete",
             1 if are_both_open => "former_source",
             _ => continue,
         };
