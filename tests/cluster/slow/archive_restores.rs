@@ -101,7 +101,8 @@ fn start_apart(nodes: &mut Nodes) -> TempDir {
 /// Makes an archive as earlier releases left it, in which any cluster could write.
 fn move_copies(from: &TempDir, archive: &str) {
     for copy in files(from.path(), "") {
-        fs::rename(&copy, Path::new(archive).join(copy.file_name().expect("a name"))).unwrap();
+        fs::rename(&copy, Path::new(archive).join(copy.file_name().expect("a name")))
+            .expect("it works");
     }
 }
 

@@ -296,7 +296,7 @@ pub(super) fn own_role(call: &mut Call<'_>) -> Role {
 
 fn role_in_closed_cluster(node: &Node) -> Role {
     let source = source_address(node.tables.following()).and_then(|it| Address::parse(it).ok());
-    let (host, port) = source.map_or(("?".to_owned(), None), |it| (it.host.to_string(), it.port));
+    let (host, port) = source.map_or_else(|| ("?".to_owned(), None), |it| (it.host, it.port));
     let is_linked = node.standing() != Standing::Copying;
     Role::Replica { host, port: port.unwrap_or(0), is_linked }
 }
