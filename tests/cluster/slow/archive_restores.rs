@@ -501,7 +501,10 @@ fn a_standby_comes_back_open_only_if_it_was_promoted() {
     }
     // A standby that never gets its new copy must not hide the old one.
     stop(&mut source, 0);
-    standby.start_all();
+    standby.restart_all(&[0, 1, 2]);
+    wait_until("a standby", || {
+        quorate(&["status", &address(&standby)]).stdout.contains("following ")
+    });
     lose_disks(&mut standby);
     let mut restored = Nodes::prepare(1, &[]);
     restore(&mut restored, &far, &[]);

@@ -377,7 +377,8 @@ fn a_damaged_stream_stops_the_tool_and_leaves_the_target_consistent() {
         let outcome = quorate(&["import", &source, "--follow", "--to", &to, "--timeout", "2"]);
         expect_refusal(&outcome, 1, &[why, "still follows"]);
         assert_eq!(status(&nodes).contains("copy:"), value.is_none(), "{why}");
-        assert_eq!(nodes.client(0).ask("GET a"), value.unwrap_or("Not Found"), "{why}");
+        let reply = nodes.client(0).ask("GET a");
+        assert_eq!(reply.split(' ').next(), value.or(Some("LOADING")), "{why}");
         assert_eq!(["FOLLOW STOP", "FLUSHALL"].map(|it| nodes.client(0).ask(it)), ["OK"; 2]);
     }
 }

@@ -237,6 +237,11 @@ fn a_switch_needs_the_logins_of_both_directions() {
 
     run(&["promote", far, "--force", "--config", &to_far], 1, "The source is running");
     run(&["promote", far, "--config", &settings], 1, "could not follow");
+    let demote =
+        ["demote", near, "--standby-of", far, "--config", &to_near, "--source-config", &to_far];
+    run(&["promote", far, "--config", &to_far, "--detach"], 0, "independent");
+    run(&demote, 1, "could not follow");
+    run(&["demote", far, "--standby-of", near, "--config", &settings], 0, "complete copy");
     run(&["cli", near, "--config", &to_near, "SET", "k", "1"], 0, "OK");
     file("back.toml", "password-file = \"far\"");
     run(&["promote", far, "--config", &settings], 0, "none was lost");
@@ -265,7 +270,7 @@ fn without_a_complete_copy_nothing_is_read() {
     wait_for("a node", || Client::try_connect(standby.ports[0]));
     wait_for_status(&standby, "following ");
     for request in
-        ["GET k", "KEYS *", "SCAN 0", "EVAL return(redis.call('get','k')) 0", "PSYNC ? -1"]
+        ["GET k", "KEYS *", "SCAN 0", "EVAL \"return redis.call('get','k')\" 0", "PSYNC ? -1"]
     {
         assert!(standby.client(0).ask(request).starts_with("LOADING"), "{request}");
     }

@@ -9,7 +9,7 @@ use tool::{
 
 use super::{
     POLL_INTERVAL, age, await_feeder, count_keys, find_node, has_settled, is_same_cluster,
-    next_epoch, not_fed, with_members,
+    login_check, next_epoch, not_fed, with_members,
 };
 use crate::follow::{
     mirror::addresses,
@@ -109,6 +109,10 @@ impl Demote {
                 "{promoted}{nodes} has {count}. They and its users would be replaced by the {new} and the users of \
                  {standby_of}. If it may have writes that you need, take a backup first. Add --yes to go on"
             )));
+        }
+        // The feeder of a standby is busy with its source.
+        if own.standby_source().is_none() {
+            login_check::ask(cluster.nodes, own.epoch, standby_of)?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! What the thread beside a cluster's leader does. At a standby it follows the source as `quorate import --follow`
-//! would, and never gives up. At an open cluster it checks the [way back](super::way_back) before a planned switch, and
-//! watches the [former source](super::former_source) after a forced one.
+//! would, and never gives up. At an open cluster it [checks its login](super::login_check) before that becomes a
+//! standby, and watches the [former source](super::former_source) after a forced one.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use client::{ConnectOptions, LazyOptions, LeaderClient, Nodes, Target, Targets};
 use data::store::strong::Following;
 use tool::{Failure, output::keys, runtime};
 
-use super::{count_keys, everything, find_node, former_source, open_source, way_back};
+use super::{count_keys, everything, find_node, former_source, login_check, open_source};
 use crate::follow::{
     self, Observer,
     mirror::addresses,
@@ -53,7 +53,7 @@ impl Feeder<'_> {
         if let Some(stored) = first.standby_source() {
             self.copy(cluster, &shards, &Targets::parse(stored)?)
         } else if first.check.starts_with(Following::ASKED) {
-            way_back::answer(cluster, first, (self.source_login)())
+            login_check::answer(cluster, first, (self.source_login)())
         } else if !first.watch.is_empty() && first.source.is_none() {
             former_source::watch(cluster, first, &(self.source_login)()?)?;
             self.observer.on_success();

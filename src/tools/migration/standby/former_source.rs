@@ -62,7 +62,7 @@ fn fence(
     if has_ended || planted(Mutant::IgnoresFormerSource) {
         return Err(Failure::Remote(format!("{} is open", source.address)));
     }
-    let successor = format!("redis://{}", own_addresses(&[], cluster.nodes)?[0]);
+    let successor = format!("redis://{}", own_addresses(&[], cluster.nodes, &source.address)?[0]);
     let name = shards.iter().find_map(|shard| shard.source.as_ref()).unwrap_or(&successor);
     let fenced = source.call(&["FOLLOW", "START", name, "IFEPOCH", &shards[0].epoch.to_string()]);
     fenced.map(drop).map_err(|it| Failure::Remote(format!("it is open, and can't be fenced: {it}")))

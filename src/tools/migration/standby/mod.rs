@@ -4,10 +4,10 @@
 mod demote;
 mod feeder;
 mod former_source;
+mod login_check;
 mod promote;
-mod way_back;
 
-use std::time::Duration;
+use std::{slice, time::Duration};
 
 use client::{ConnectOptions, Info, LeaderClient, Nodes, Remote, Retry, Target, Targets, Value};
 use data::store::strong::StrongDb;
@@ -77,12 +77,21 @@ fn is_same_cluster(own: &Value, node: &mut Remote) -> Result<bool, Failure> {
         || (members.len() > 1 && members.iter().any(is_member)))
 }
 
-/// Returns the addresses under which another cluster is to find `own`, beginning with those that the user has `given`.
-/// One that means something else on each machine is left out, unless there is no other.
-fn own_addresses(given: &[Target], own: &Nodes) -> Result<Vec<Target>, Failure> {
-    let members = addresses::members(&mut find_node(&own.addresses, &own.options)?.0)?;
+/// Returns the addresses under which the cluster at `other` is to find `own`, beginning with those that the user has
+/// `given`. One that means something else on each machine is left out, unless there is no other.
+fn own_addresses(given: &[Target], own: &Nodes, other: &Target) -> Result<Vec<Target>, Failure> {
+    let mut node = find_node(&own.addresses, &own.options)?.0;
     let mut all = Vec::from_iter(given.iter().filter(|it| !addresses::is_local(it)).cloned());
-    all.extend(members);
+    all.extend(addresses::members(&mut node)?);
+    if all.iter().all(addresses::is_local) && !addresses::is_local(other) {
+        // A single node calls itself localhost, wherever it listens.
+        let info = node.call(&["INFO", "server"])?;
+        let is_own = |address: &Target| {
+            let found = find_node(slice::from_ref(address), &own.options);
+            found.and_then(|(mut it, _)| is_same_cluster(&info, &mut it)).is_ok_and(|is| is)
+        };
+        all.extend(addresses::seen_from(other, node.address.port).filter(is_own));
+    }
     if !all.iter().all(addresses::is_local) {
         all.retain(|address| !addresses::is_local(address));
     }

@@ -17,9 +17,9 @@ use tool::{
 
 use super::{
     FIRST_PROBE_TIMEOUT, POLL_INTERVAL, age, await_feeder, everything, find_node, former_source,
-    has_settled, next_epoch, not_fed, open_source, own_addresses, problem,
-    way_back::{self, Logs},
-    with_members,
+    has_settled,
+    login_check::{self, Logs},
+    next_epoch, not_fed, open_source, own_addresses, problem, with_members,
 };
 use crate::{
     cut_over::{CutOver, CutOverOptions},
@@ -186,7 +186,8 @@ impl Promote {
         let options = self.source_login.for_targets(source)?;
         let (mut node, at_source) = find_node(source, &options)?;
         let old = with_members(&node.address.clone().into(), &options)?;
-        let (own, own_addresses) = (standby.nodes, own_addresses(&self.nodes, standby.nodes)?);
+        let (own, own_addresses) =
+            (standby.nodes, own_addresses(&self.nodes, standby.nodes, &node.address)?);
         let name = addresses::describe(&own_addresses);
         self.check_successor(&name, &node.address, &at_source)?;
         let is_closed = shards.iter().all(|shard| shard.source.is_some());
@@ -207,7 +208,7 @@ impl Promote {
             CutOver::new(source, own.addresses.clone(), own.options.clone(), &limits)?;
         let mut way_back = Ok(());
         if is_closed && at_source.iter().all(|shard| shard.standby_source().is_none()) {
-            way_back = way_back::ask(&old, at_source[0].epoch, &own_addresses);
+            way_back = login_check::ask(&old, at_source[0].epoch, &own_addresses);
         }
         if let (Err(failure), false) = (&way_back, self.force) {
             return Err(Failure::Remote(format!("{failure}; nothing was changed")));
@@ -355,7 +356,7 @@ impl Promote {
                 "its copy was {}\nIt fences {source} as soon as it reaches it. Then run this there:\n  \
                  quorate demote {source} --standby-of {}",
                 describe(*age),
-                own_addresses(&self.nodes, own)?[0]
+                own_addresses(&self.nodes, own, &Target::parse(&source)?)?[0]
             ),
             Outcome::Switched(paused) => {
                 let pause = ms(paused).map(|ms| format!(", and they paused for {ms} ms"));

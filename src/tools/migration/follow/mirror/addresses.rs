@@ -1,7 +1,7 @@
 //! The addresses under which a standby has stored its source. They outlast restarts, and tell `quorate promote` where
 //! the source is.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
 use client::{LeaderClient, Remote, Target, Targets};
 use data::store::strong::{SOURCE_SIZE_MAX, STANDBY_SCHEME};
@@ -22,6 +22,14 @@ pub(crate) fn members(node: &mut Remote) -> Result<Vec<Target>, Failure> {
 /// Whether an address means something else on each machine.
 pub(crate) fn is_local(address: &Target) -> bool {
     address.host == "localhost" || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Returns the address under which `other` would see a port of this machine. This looks up a route, and sends nothing.
+pub(crate) fn seen_from(other: &Target, port: u16) -> Option<Target> {
+    let remote = (other.host.as_str(), other.port).to_socket_addrs().ok()?.next()?;
+    let socket = UdpSocket::bind(if remote.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.connect(remote).ok()?;
+    Target::parse(&SocketAddr::new(socket.local_addr().ok()?.ip(), port).to_string()).ok()
 }
 
 /// Returns the description for FOLLOW START, with as many of the addresses as fit.

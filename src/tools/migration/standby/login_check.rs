@@ -1,17 +1,16 @@
-//! What lets the source of a planned switch follow its successor: a check before the switch, and the positions at
-//! which it begins.
+//! Checks that a cluster could follow another one, before it becomes its standby.
 //!
-//! Only the source's own nodes have its login to the successor. So `quorate promote` stores a question in the source's
-//! following state, and the feeder there replaces it with the answer.
+//! Only a cluster's own nodes have its login to the other. So `promote` and `demote` store a question in its following
+//! state, and its feeder replaces that with the answer.
 
-use client::{ConnectOptions, LeaderClient, Nodes, Remote, Retry, Target, Targets};
+use client::{ConnectOptions, LeaderClient, Nodes, Remote, Retry, Target, Targets, Value};
 use data::store::strong::{Following, POSITION_SIZE_MAX};
 use tool::{
     Failure,
     output::{escape_controls, warn},
 };
 
-use super::{POLL_INTERVAL, everything, find_node, open_source};
+use super::{POLL_INTERVAL, everything, find_node, is_same_cluster, open_source};
 use crate::follow::{
     age,
     mirror::accounts::Accounts,
@@ -35,7 +34,7 @@ pub(super) fn ask(source: &Nodes, epoch: u64, successor: &[Target]) -> Result<()
     let reply = cluster.request(&["FOLLOW", "SET", &epoch.to_string(), "CHECK", &question])?;
     match reply.error().map(escape_controls) {
         Some(why) if why.starts_with("ERR unknown") => {
-            warn(format_args!("{name} runs an earlier release, which can't check the way back"));
+            warn(format_args!("{name} runs an earlier release, which can't check its login"));
             return Ok(());
         }
         Some(why) => return Err(Failure::Remote(format!("{name} refuses the check: {why}"))),
@@ -66,11 +65,13 @@ pub(super) fn answer(
     own: &ShardStatus,
     login: Result<ConnectOptions, Failure>,
 ) -> Result<(), Failure> {
+    let info = cluster.call(&["INFO", "server"])?;
     let addresses = own.check.trim_start_matches(Following::ASKED);
-    let answer = match login.and_then(|login| try_to_follow(&Targets::parse(addresses)?, &login)) {
-        Ok(()) => WORKS.to_owned(),
-        Err(failure) => failure.to_string(),
-    };
+    let answer =
+        match login.and_then(|login| try_to_follow(&info, &Targets::parse(addresses)?, &login)) {
+            Ok(()) => WORKS.to_owned(),
+            Err(failure) => failure.to_string(),
+        };
     store(cluster, own.epoch, &answer[..answer.floor_char_boundary(POSITION_SIZE_MAX)])
 }
 
@@ -80,11 +81,15 @@ fn store(cluster: &mut LeaderClient<'_>, epoch: u64, value: &str) -> Result<(), 
 
 /// Sends the requests of a feeder that change nothing. Asking for the logs also makes the successor log its edits as
 /// commands from now on, without which it could not serve them later.
-fn try_to_follow(successor: &Targets, login: &ConnectOptions) -> Result<(), Failure> {
+fn try_to_follow(
+    own_info: &Value,
+    successor: &Targets,
+    login: &ConnectOptions,
+) -> Result<(), Failure> {
     let options = login.for_targets(successor)?;
-    let (mut node, shards) = find_node(successor, &options)?;
-    if shards.iter().all(|shard| shard.standby_source().is_none()) {
-        return Err(Failure::Remote(format!("for them, {} is another cluster", node.address)));
+    let (mut node, _) = find_node(successor, &options)?;
+    if is_same_cluster(own_info, &mut node)? {
+        return Err(Failure::Remote(format!("{} leads to their own cluster", node.address)));
     }
     Accounts::of_source(&mut node)?;
     let mut logs = Logs::open(&node.address, &options)?;
@@ -94,7 +99,7 @@ fn try_to_follow(successor: &Targets, login: &ConnectOptions) -> Result<(), Fail
     Ok(())
 }
 
-/// A connection to a member of each shard of a cluster.
+/// A connection to a member of each shard of a cluster. There is none if its release does not serve the log.
 pub(super) struct Logs(Vec<(Primary, Remote)>);
 
 impl Logs {
@@ -102,7 +107,7 @@ impl Logs {
         let mut source = open_source(node, options)?;
         source.choose_stream(&[])?;
         if !source.uses_log() {
-            return Err(Failure::Remote(format!("{node} does not serve its log")));
+            return Ok(Self(Vec::new()));
         }
         let connect = |primary: Primary| match age::connect(&primary, options) {
             Some(remote) => Ok((primary, remote)),
