@@ -26,10 +26,10 @@ pub struct FeederTask {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FeederWork {
-    /// Finds out whether this cluster could follow its standby.
+    /// Finds out whether this cluster could follow another one.
     Check,
     Copy,
-    /// Fences the former source, after a forced promotion.
+    /// Fences the former source if that is open.
     Watch,
 }
 
@@ -85,7 +85,8 @@ impl Standby {
                 Standing::Fenced | Standing::Open => "it does not follow its source yet".to_owned(),
             },
             _ if is_first_shard && self.is_pending(following) => {
-                "standby-of is set, but this cluster is no standby".to_owned()
+                "standby-of is set, but this cluster is no standby (remove the setting if that is right)"
+                    .to_owned()
             }
             _ => return None,
         };
@@ -134,16 +135,19 @@ impl Standby {
     fn former_source_problem(&self, following: &Following, own: &str) -> Option<(Kind, String)> {
         let former = watched_source(following)?;
         let demote = format!("`quorate demote {former} --standby-of {own}`");
-        if following.field(Following::WATCH) == Following::IS_FENCED.as_bytes() {
+        let state = following.field(Following::WATCH);
+        if state == Following::IS_FENCED.as_bytes() {
             let text = format!(
                 "the former source {former} has returned, and is fenced. It may have writes that this cluster lacks; \
                  back it up if you need them, and then run {demote} there"
             );
             return Some((Kind::FormerSourceFenced, text));
+        } else if state != Following::IS_UNFENCED.as_bytes() {
+            return None;
         }
         let why = self.failure.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
         let text = format!(
-            "this cluster was promoted by force, and has not fenced its former source {former}{why}. If that runs, \
+            "this cluster was promoted, and has not fenced its former source {former}{why}. If that runs, \
              both take writes. When it is back, run {demote} there; if it is gone for good, run \
              `quorate promote {own} --detach`"
         );
@@ -157,7 +161,7 @@ pub(crate) fn source_address(following: &Following) -> Option<&str> {
     source.split_once("://").map_or(source, |(_, addresses)| addresses).split(',').next()
 }
 
-/// Returns the first address of the source, if the cluster was opened without fencing it.
+/// Returns the first address of the source, if the cluster has been promoted and not detached.
 fn watched_source(following: &Following) -> Option<&str> {
     if following.is_on() || following.field(Following::WATCH).is_empty() {
         return None;

@@ -147,7 +147,7 @@ fn a_lost_source_needs_force_and_returns_as_the_standby() {
     run(&["demote", near, "--standby-of", near, "--yes"], 2, "the same cluster");
     run(&["demote", near, "--standby-of", far], 2, &format!("{far} was promoted"));
     run(&["demote", near, "--standby-of", far, "--yes"], 0, "complete copy");
-    wait_until("the end of the watch", || !text(standby.ports[0], "STATUS").contains("former"));
+    wait_until("a standby", || !text(standby.ports[0], "STATUS").contains("former"));
     run(&["demote", far, "--standby-of", near, "--yes"], 2, "is a standby");
     run(&["promote", near], 0, "none was lost");
     assert_eq!(["GET k", "GET other"].map(|it| source.client(0).ask(it)), ["Not Found", "new"]);
@@ -186,6 +186,26 @@ fn a_source_that_returns_empty_is_fenced_until_the_watch_ends() {
         send(cluster, "SET k 1");
         assert!(!text(cluster.ports[0], "STATUS").contains("fenced"));
     }
+}
+
+#[test]
+fn after_a_switch_a_standby_that_returns_empty_is_fenced_but_a_detached_one_is_not() {
+    let mut source = Nodes::start(1);
+    let standby = standby_of(&source, 1);
+    let (near, far) = (&address(&source, 0), &address(&standby, 0));
+    run(&["promote", far], 0, "none was lost");
+    source.kill(0);
+    fs::remove_dir_all(source.directory(0)).expect("it exists");
+    source.start_all();
+    wait_for_status(&standby, "has returned, and is fenced");
+    run(&["promote", near], 2, "quorate demote");
+    run(&["demote", near, "--standby-of", far], 0, "complete copy");
+    wait_until("a standby", || !text(standby.ports[0], "STATUS").contains("former"));
+    run(&["promote", near, "--detach"], 0, "independent");
+    wait_until("the end of the watch", || {
+        !text(standby.ports[0], "FOLLOW STATUS").contains("standby")
+    });
+    send(&source, "SET k 1");
 }
 
 #[test]
@@ -317,6 +337,7 @@ fn sentinels_name_only_the_open_cluster_and_its_clients_move() {
         assert!(ask(new.1).starts_with("IDONTKNOW") && !ask(old.1).starts_with("IDONTKNOW"));
         assert!(new.0.client(0).info("replication").contains("role:slave"));
         let (mut listener, mut worker) = (Client::connect(new.1), old.0.client(0));
+        assert!(!Client::connect(new.1).ask("HELLO 3").contains("IDONTKNOW"));
         listener.ask("SUBSCRIBE +switch-master");
         assert_eq!(worker.ask("SET k 1"), "OK");
         run(&["promote", &address(new.0, 0)], 0, "none was lost");

@@ -84,8 +84,10 @@ fn copies(node: &Node, now: Now) -> Vec<String> {
     match node.strong.standby_state() {
         _ if !here.is_empty() => lines.push(format!("standby    reads the log here, from {here}")),
         (true, _) => lines.push("standby    reads the log at another member".to_owned()),
-        (false, true) => lines.push("standby    has left; its entries are kept for now".to_owned()),
-        (false, false) => {}
+        (false, true) if !following.is_on() => {
+            lines.push("standby    has left; its entries are kept for now".to_owned())
+        }
+        (false, _) => {}
     }
     if let Some(archive) = node.monitoring.stats.load.measured.and_then(|all| all.archive) {
         let (name, seconds) = (&node.monitoring.stats.archive_name, archive.lag.0 as f64 / 1e3);

@@ -9,6 +9,9 @@ use tool::Failure;
 
 use super::position::Position;
 
+/// The value of [`ShardStatus::watch`] while the former source is a standby, which is no problem.
+pub(crate) const IS_STANDBY: &str = "standby";
+
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct ShardStatus {
     pub(crate) id: u64,
@@ -44,6 +47,11 @@ impl ShardStatus {
     pub(crate) fn is_fenced(&self) -> bool {
         let is_plain = self.source.is_some() && self.standby_source().is_none();
         self.hands_over() || (is_plain && self.positions.is_empty())
+    }
+
+    /// Whether the shard is open, and waits for its former source to become its standby.
+    pub(crate) fn awaits_demotion(&self) -> bool {
+        self.source.is_none() && !self.watch.is_empty() && self.watch != IS_STANDBY
     }
 
     pub(crate) fn has_complete_copy(&self) -> bool {

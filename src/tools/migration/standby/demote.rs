@@ -82,7 +82,7 @@ impl Demote {
         let mut names = addresses::members(&mut node)?;
         names.extend(standby_of.iter().cloned());
         let former = Targets::parse(own.former_source.as_deref().unwrap_or_default());
-        if !own.watch.is_empty() && former.is_ok_and(|it| it.iter().any(|it| names.contains(it))) {
+        if own.awaits_demotion() && former.is_ok_and(|it| it.iter().any(|it| names.contains(it))) {
             return Err(Failure::Refused(format!(
                 "{nodes} was promoted, and {standby_of} is its former source; swap the addresses. To give up the \
                  writes since the promotion instead, first run `quorate promote --detach` on {nodes}, and then on \
@@ -100,10 +100,10 @@ impl Demote {
         if count > 0 {
             let source = with_members(&node.address.into(), &options)?;
             let (count, new) = (keys(count), keys(count_keys(&mut LeaderClient::new(&source))?));
-            let promoted = if shards[0].watch.is_empty() {
-                String::new()
-            } else {
+            let promoted = if shards[0].awaits_demotion() {
                 format!("{standby_of} was promoted. ")
+            } else {
+                String::new()
             };
             return Err(Failure::Refused(format!(
                 "{promoted}{nodes} has {count}. They and its users would be replaced by the {new} and the users of \

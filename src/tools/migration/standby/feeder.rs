@@ -1,6 +1,6 @@
 //! What the thread beside a cluster's leader does. At a standby it follows the source as `quorate import --follow`
 //! would, and never gives up. At an open cluster it [checks its login](super::login_check) before that becomes a
-//! standby, and watches the [former source](super::former_source) after a forced one.
+//! standby, and watches the [former source](super::former_source) after a promotion.
 
 use std::{sync::Arc, time::Duration};
 
@@ -59,7 +59,7 @@ impl Feeder<'_> {
             self.observer.on_success();
             Ok(())
         } else if first.epoch == 0 {
-            self.begin(cluster, shards.len())
+            self.begin(cluster)
         } else {
             Ok(())
         }
@@ -107,10 +107,10 @@ impl Feeder<'_> {
         follow::feed((&node.address, source), own, &everything(), Arc::clone(&self.observer))
     }
 
-    /// Makes an unused cluster a standby. A shard checks that for itself, but can't for the others.
-    fn begin(&self, cluster: &mut LeaderClient<'_>, shards: usize) -> Result<(), Failure> {
+    /// Makes an unused cluster a standby. A shard checks that again, but can't for the others.
+    fn begin(&self, cluster: &mut LeaderClient<'_>) -> Result<(), Failure> {
         let Some(source) = &self.configured else { return Ok(()) };
-        let count = if shards > 1 { count_keys(cluster)? } else { 0 };
+        let count = count_keys(cluster)?;
         if count > 0 {
             return Err(Failure::Refused(format!(
                 "it has {}; quorate demote makes it one",

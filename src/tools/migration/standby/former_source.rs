@@ -1,5 +1,6 @@
-//! After a forced promotion, the feeder watches the former source. It fences that whenever it is open, whatever data
-//! it has come back with, and stops once it follows another server.
+//! The feeder of a promoted cluster watches the former source. After a forced promotion it fences that whenever it is
+//! open, until it has become a standby. From then on it fences only a new cluster at its addresses, which has lost its
+//! disks and with them its role.
 
 use base::probe::{Mutant, planted};
 use client::{ConnectOptions, LeaderClient, Remote, Targets};
@@ -7,7 +8,7 @@ use data::store::strong::Following;
 use tool::Failure;
 
 use super::{find_node_that, is_same_cluster, own_addresses};
-use crate::follow::status::{self, ShardStatus};
+use crate::follow::status::{self, IS_STANDBY, ShardStatus};
 
 /// Looks at the former source once. `own` is the state of the first shard of `cluster`.
 pub(super) fn watch(
@@ -27,6 +28,12 @@ pub(super) fn watch(
     let (mut node, shards) = find_node_that(&addresses, &login.for_targets(&addresses)?, is_other)?;
     let follows = |it: &ShardStatus| it.standby_source().is_some() || !it.positions.is_empty();
     if shards.iter().all(follows) {
+        if own.watch == IS_STANDBY {
+            return Ok(());
+        }
+        return set_state(cluster, own.epoch, IS_STANDBY);
+    } else if own.watch == IS_STANDBY && shards[0].epoch > 0 {
+        // An operator has opened the standby.
         return set_state(cluster, own.epoch, "");
     }
     if shards.iter().any(|shard| shard.source.is_none()) {

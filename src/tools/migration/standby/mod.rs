@@ -25,7 +25,7 @@ pub use promote::Promote;
 
 /// How long a node may take to show that it serves.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the first node of a list is asked alone. A lost region then costs one more timeout, not one for each node.
+/// How long the first node of a list is asked alone. Then all are asked at once, so a lost region costs one timeout.
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a command waits for a cluster that makes no progress, unless `--timeout` is given.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -54,13 +54,15 @@ fn find_node_that(
         remote.set_timeout(PROBE_TIMEOUT)?;
         Ok::<_, Failure>((remote, status::of_target(&reply, &address.clone().into())?))
     };
+    let begun = runtime::now();
     if let [first, _, ..] = nodes
         && let Ok(found) = probe(first, FIRST_PROBE_TIMEOUT)
     {
         return Ok(found);
     }
+    let left = PROBE_TIMEOUT - runtime::since(begun).min(FIRST_PROBE_TIMEOUT);
     let mut failures = Vec::new();
-    for outcome in runtime::in_parallel(nodes, |address| probe(address, PROBE_TIMEOUT)) {
+    for outcome in runtime::in_parallel(nodes, |address| probe(address, left)) {
         match outcome {
             Ok(found) => return Ok(found),
             Err(failure) => failures.push(failure.to_string()),

@@ -3,7 +3,7 @@
 //! If the source answers, this is a [cut-over](crate::cut_over) in which the source becomes a standby just before the
 //! other cluster opens. Opening is thus the last change, and a run that finds the cluster open has nothing to finish.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::probe::{Mutant, planted};
 use client::{ConnectOptions, LeaderClient, Nodes, Remote, Retry, Target, Targets};
@@ -16,8 +16,7 @@ use tool::{
 };
 
 use super::{
-    FIRST_PROBE_TIMEOUT, POLL_INTERVAL, age, await_feeder, everything, find_node, former_source,
-    has_settled,
+    POLL_INTERVAL, age, await_feeder, everything, find_node, former_source, has_settled,
     login_check::{self, Logs},
     next_epoch, not_fed, open_source, own_addresses, problem, with_members,
 };
@@ -27,7 +26,7 @@ use crate::{
         self,
         mirror::{accounts::Accounts, addresses, scripts, versions::Versions},
         position::{Point, Position},
-        status::{self, ShardStatus},
+        status::{self, IS_STANDBY, ShardStatus},
     },
 };
 
@@ -42,8 +41,8 @@ pub struct Promote {
     pub source_login: ConnectOptions,
 }
 
-/// A copy that is younger than this is being fed, so its source is running.
-const FED_AGE: Duration = Duration::from_secs(3);
+/// A standby whose source serves renews the age of its copy within this time.
+const RENEWAL_MAX: Duration = Duration::from_secs(2);
 
 enum Outcome {
     Detached,
@@ -75,7 +74,10 @@ impl Promote {
             self.check_former_source(&shards[0])?;
             return self.report(&Outcome::WasOpen, None, &own);
         };
-        let failure = match self.switch(standby, &shards, &source) {
+        let (begun, options) = (runtime::now(), self.source_login.for_targets(&source)?);
+        let found = find_node(&source, &options);
+        let is_reached = found.is_ok();
+        let failure = match found.and_then(|found| self.switch(standby, &shards, found, &options)) {
             Ok(Switched { paused, former_source: old, way_back }) => {
                 self.report(&Outcome::Switched(paused), Some(&old.addresses[0]), &own)?;
                 let has_begun = |it: &ShardStatus| {
@@ -89,9 +91,16 @@ impl Promote {
             }
             Err(failure) => failure,
         };
-        let is_fed = age(standby).ok().flatten().is_some_and(|age| age < FED_AGE);
-        if !self.force || (is_fed && self.refuses_login(&source) == Some(true)) {
-            return Err(Failure::Remote(format!("{failure}\n{}", self.advice(standby, &source))));
+        if !is_reached && is_fed_since(standby, begun) {
+            return Err(Failure::Remote(format!(
+                "{failure}\nThe source is running, and {nodes} follows it, so nothing was changed. Run this command \
+                 with the settings of a node of the standby, or give the source's login with --source-config"
+            )));
+        } else if !self.force {
+            return Err(Failure::Remote(format!(
+                "{failure}\n{}",
+                Self::advice(standby, is_reached)
+            )));
         }
         warn(format_args!("{}", failure.to_string().lines().next().unwrap_or_default()));
         let age = self.open_alone(standby, Following::IS_UNFENCED)?;
@@ -110,14 +119,6 @@ impl Promote {
             former_source::set_state(cluster, shards[0].epoch, "")?;
         }
         self.report(&Outcome::Detached, None, cluster.nodes)
-    }
-
-    /// Returns whether the source refuses the login of this command, or `None` if it does not answer.
-    fn refuses_login(&self, source: &Targets) -> Option<bool> {
-        let open =
-            |node| Remote::open_unchecked(node, &self.source_login, FIRST_PROBE_TIMEOUT).ok();
-        let nodes = runtime::in_parallel(source.iter(), open);
-        nodes.into_iter().flatten().next().map(|node| node.connection.refusal.is_some())
     }
 
     /// Fails if the source of a promoted cluster takes writes too. Either of the two may then be the outdated one.
@@ -141,16 +142,12 @@ impl Promote {
     }
 
     /// Describes the copy after a failure, and what `--force` would do.
-    fn advice(&self, standby: &mut LeaderClient<'_>, source: &Targets) -> String {
+    fn advice(standby: &mut LeaderClient<'_>, is_reached: bool) -> String {
         let problem = problem(standby).map(|text| format!(" Its leader reports: {text}."));
-        let next = match self.refuses_login(source) {
-            Some(true) => {
-                "The source is running; give its login with --source-password-file or --source-config"
-            }
-            Some(false) => {
-                "The source answers, so try again. Add --force only if it has lost its data or its majority"
-            }
-            None => "If the source is lost, add --force to give up its later writes",
+        let next = if is_reached {
+            "The source answers. Add --force only if it has lost its data; otherwise try again"
+        } else {
+            "If the source is lost or has no majority, add --force to give up its later writes"
         };
         format!(
             "The copy is {}.{} {next}",
@@ -166,9 +163,17 @@ impl Promote {
             return Targets::parse(source).map(Some);
         }
         match shards.iter().find_map(|shard| shard.source.as_ref()) {
+            Some(source) if shards.iter().all(|it| it.positions.is_empty()) => {
+                Err(Failure::Refused(format!(
+                    "{nodes} is fenced in favour of {}, and is no standby. If that one is open, make this one its standby \
+                 with `quorate demote`. Otherwise repeat the command that was interrupted. If it is lost for good, \
+                 --detach opens this one",
+                    escape_controls(source)
+                )))
+            }
             Some(source) => Err(Failure::Refused(format!(
-                "{nodes} follows {} but is no standby. Finish with `quorate import --cut-over`, or repeat the \
-                 promotion that was interrupted. If the other side is lost for good, --detach opens this one",
+                "{nodes} follows {} but is no standby. Finish with `quorate import --cut-over`. If the other \
+                 side is lost for good, --detach opens this one",
                 escape_controls(source)
             ))),
             None if shards[0].epoch > 0 => Ok(None),
@@ -181,11 +186,10 @@ impl Promote {
         &self,
         standby: &mut LeaderClient<'_>,
         shards: &[ShardStatus],
-        source: &Targets,
+        (mut node, at_source): (Remote, Vec<ShardStatus>),
+        options: &ConnectOptions,
     ) -> Result<Switched, Failure> {
-        let options = self.source_login.for_targets(source)?;
-        let (mut node, at_source) = find_node(source, &options)?;
-        let old = with_members(&node.address.clone().into(), &options)?;
+        let old = with_members(&node.address.clone().into(), options)?;
         let (own, own_addresses) =
             (standby.nodes, own_addresses(&self.nodes, standby.nodes, &node.address)?);
         let name = addresses::describe(&own_addresses);
@@ -195,7 +199,7 @@ impl Promote {
             await_feeder(standby, has_settled)?;
         }
         let limits = CutOverOptions { max_pause: self.max_pause, stop_all_databases: false };
-        let mut source = open_source(&node.address, &options)?;
+        let mut source = open_source(&node.address, options)?;
         source.choose_stream(&[])?;
         if !source.uses_log() {
             return Err(Failure::Refused(format!(
@@ -216,6 +220,9 @@ impl Promote {
         let logs = find_node(&own.addresses, &own.options)
             .and_then(|(node, _)| Logs::open(&node.address, &own.options));
         if is_closed {
+            // An earlier release lacks this request, and does not watch.
+            let epoch = shards[0].epoch.to_string();
+            standby.request(&["FOLLOW", "SET", &epoch, "WATCH", IS_STANDBY])?;
             cut_over.await_small_lag()?;
             Versions::default().raise(&mut cut_over.connect_to_primaries()?, standby)?;
             scripts::copy(&mut node, standby)?;
@@ -369,6 +376,19 @@ impl Promote {
         };
         print(format_args!("promoted    {nodes} takes writes; {rest}\n"));
         Ok(())
+    }
+}
+
+/// Whether the feeder has found the source serving after `begun`. It waits for that only if the copy is young.
+fn is_fed_since(standby: &mut LeaderClient<'_>, begun: Instant) -> bool {
+    loop {
+        let (elapsed, Ok(Some(age))) = (runtime::since(begun), age(standby)) else { return false };
+        if age < elapsed {
+            return true;
+        } else if elapsed >= RENEWAL_MAX || age >= elapsed + RENEWAL_MAX {
+            return false;
+        }
+        runtime::sleep(POLL_INTERVAL);
     }
 }
 
