@@ -51,6 +51,8 @@ class Settings:
     tls: Path | None = None
     # The network namespace of each node, unless all listen on loopback.
     hosts: tuple[Host, ...] = ()
+    # Whether quorate's nodes answer as Sentinels, on their second ports.
+    sentinel: bool = False
 
 
 def free_ports(count: int) -> list[int]:
@@ -121,6 +123,8 @@ class Server:
             words: list[object] = [port, "--data", "data", "--fsync", self.settings.fsync]
             if self.program.read_lease:
                 words += ["--read-lease", self.program.read_lease]
+            if self.settings.sentinel:
+                words += ["--sentinel-port", self.second_ports[node]]
             if hosts:
                 words += ["--listen", address, "--advertise", address, "--trust-network"]
             if peers:

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -12,8 +13,9 @@ from typing import Any
 from interrupt import Command, Interrupter, Success, kill, restart
 from record import KINDS, Record
 from services import BUCKET, BullMQ
-from support.cluster import Cluster, Failed, Machine, Node, run, sleep, until
+from support.cluster import TIMEOUT_SECONDS, Cluster, Failed, Machine, Node, run, sleep, until
 from support.resp import Connection, ask
+from support.sentinel_jobs import SentinelJobs
 
 # The most that the loss of all disks may cost.
 ARCHIVE_LOSS_SECONDS = 5
@@ -28,8 +30,11 @@ class Round:
         self.random = interrupter.random
         self.record = Record(bull, Random(self.random.random()))
 
+    def cluster(self, *flags: object) -> Cluster:
+        return Cluster(self.machine, self.program, "--data", "data", "--strong-databases", "auto", *flags)
+
     def start_cluster(self, *flags: object) -> Cluster:
-        cluster = Cluster(self.machine, self.program, "--data", "data", "--strong-databases", "auto", *flags)
+        cluster = self.cluster(*flags)
         cluster.start()
         return cluster
 
@@ -148,43 +153,84 @@ def restore(place: str, way: Callable[[LostDisks], None], current: Round) -> Non
     current.finish(lost.cluster)
 
 
-def start_regions(current: Round) -> tuple[Cluster, Cluster]:
-    near = current.start_cluster()
-    current.record.begin(near.ports)
-    far = current.start_cluster("--standby-of", current.address(near))
-    await_copy(current, far)
-    return near, far
+class Regions:
+    """A source and its standby under load, and an application that lists the Sentinels of both."""
 
+    def __init__(self, current: Round) -> None:
+        self.round = current
+        self.sentinel_ports: list[int] = []
+        self.near = self.start_region()
+        current.record.begin(self.near.ports)
+        self.far = self.start_region("--standby-of", current.address(self.near))
+        self.jobs = SentinelJobs(current.machine, self.sentinel_ports)
+        self.jobs.await_job(self.near.leader().port)
+        self.await_copy(self.far)
 
-def await_copy(current: Round, standby: Cluster) -> None:
-    """Waits until the standby has all writes so far, and knows its age."""
-    until(lambda: standby.leader().info("following_age_ms").isdigit(), "the standby has a copy")
-    current.record.wait_for(standby.leader().port)
+    def start_region(self, *flags: object) -> Cluster:
+        cluster = self.round.cluster(*flags)
+        for node in cluster.nodes:
+            self.sentinel_ports.append(self.round.machine.port())
+            node.flags += ["--sentinel-port", self.sentinel_ports[-1]]
+        cluster.start()
+        return cluster
+
+    def await_copy(self, standby: Cluster) -> None:
+        """Waits until the standby has all writes so far, and knows its age."""
+        until(lambda: standby.leader().info("following_age_ms").isdigit(), "the standby has a copy")
+        self.round.record.wait_for(standby.leader().port)
+
+    def switch(self, step: str, source: Cluster, standby: Cluster) -> None:
+        current = self.round
+        # Clients try both sides, so a write is lost if both are ever open.
+        current.record.write_to(source.ports + standby.ports)
+        for _ in current.successes(step, "promote", current.address(standby), source=source, standby=standby):
+            check_closed(source)
+            self.jobs.await_job(standby.leader().port)
+            current.record.write_to(source.ports + standby.ports)
+            current.record.check(standby.leader().port)
+        self.await_copy(source)
+
+    def await_problem(self, cluster: Cluster, name: str, exit_code: int) -> None:
+        """Waits until `quorate status` names this problem at every node, and ends with this code."""
+
+        def reports(node: Node) -> bool:
+            words = [self.round.program, "status", node.name, "--json"]
+            done = subprocess.run(words, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+            problems = json.loads(done.stdout)["problems"] if done.stdout else []
+            return done.returncode == exit_code and name in [problem["name"] for problem in problems]
+
+        until(lambda: all(map(reports, cluster.nodes)), f"the status names {name}, with exit code {exit_code}")
+
+    def bring_back_source(self, keys: list[str]) -> None:
+        """Starts the lost source. It must be fenced without any command, and still have these keys."""
+        self.await_problem(self.far, "former_source_unfenced", 0)
+        restart(self.near.nodes)
+        self.near.wait_until_serving()
+        self.await_problem(self.near, "fenced", 1)
+        self.await_problem(self.far, "former_source_fenced", 0)
+        check_closed(self.near)
+        with Connection(self.near.leader().port) as connection:
+            if (found := connection.call("EXISTS", *keys)) != len(keys):
+                raise Failed(f"the fenced cluster has only {found} of the {len(keys)} keys that it acknowledged")
+        self.jobs.await_job(self.far.leader().port)
 
 
 def check_closed(cluster: Cluster) -> None:
     for port in cluster.ports:
         if not (reply := ask(port, "SET", "stray", "1")).startswith("-READONLY"):
-            raise Failed(f"the standby answers a write with {reply!r}")
-
-
-def switch(current: Round, source: Cluster, standby: Cluster) -> None:
-    # Clients try both sides, so a write is lost if both are ever open.
-    current.record.write_to(source.ports + standby.ports)
-    for _ in current.successes("promote", "promote", current.address(standby), source=source, standby=standby):
-        check_closed(source)
-        current.record.write_to(source.ports + standby.ports)
-        current.record.check(standby.leader().port)
-    await_copy(current, source)
-    current.finish(standby)
+            raise Failed(f"a closed cluster answers a write with {reply!r}")
 
 
 def promote(current: Round) -> None:
-    switch(current, *start_regions(current))
+    regions = Regions(current)
+    regions.switch("promote", regions.near, regions.far)
+    regions.switch("promote back", regions.far, regions.near)
+    current.finish(regions.near)
 
 
 def lose_region(current: Round) -> None:
-    record, (near, far) = current.record, start_regions(current)
+    regions = Regions(current)
+    record, near, far = current.record, regions.near, regions.far
     # A standby that is down for the last writes is sure to lack them.
     absent = current.random.choice([far.nodes, []])
     sleep(current.random.random())
@@ -192,6 +238,7 @@ def lose_region(current: Round) -> None:
     record.write_to(near.ports)
     kill(near.nodes)
     record.write_to([])
+    keys_of_near = record.new_keys()
     restart(absent)
     far.wait_until_serving()
     if Command(current.machine, [current.program, "promote", current.address(far)]).finish():
@@ -201,15 +248,16 @@ def lose_region(current: Round) -> None:
         # A run that finds the cluster open names no age.
         age_ms = success.report["age_ms"]
         record.accept_loss(far.leader().port, 0 if age_ms is None else success.began_at - age_ms / 1000)
+        regions.jobs.await_job(far.leader().port)
         record.write_to(far.ports)
 
-    restart(near.nodes)
-    near.wait_until_serving()
+    regions.bring_back_source(keys_of_near)
     command = ["demote", current.address(near), "--standby-of", current.address(far), "--yes"]
     for success in current.successes("demote", *command, source=far, standby=near):
         check_closed(near)
         record.check_until(near.leader().port, success.began_at)
-    switch(current, far, near)
+    regions.switch("promote back", far, near)
+    current.finish(near)
 
 
 WAYS = {"--data": LostDisks.into_directory, "--to": LostDisks.into_cluster, "--restore-if-empty": LostDisks.at_start}

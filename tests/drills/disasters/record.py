@@ -126,6 +126,10 @@ class Record(threading.Thread):
             until(lambda: not self.missing(self.read(port, (0,), "list")), "the standby has all writes")
             self.safe_until = max(self.safe_until, time.time())
 
+    def new_keys(self) -> list[str]:
+        """Returns the keys that the acknowledged writes have created."""
+        return [f"new:{write.number}" for write in self.missing(set()) if write.kind == "append"]
+
     def missing(self, found: set[int]) -> list[Write]:
         due = (write for write in self.writes if write.acknowledged_at < math.inf and not write.is_void)
         return [write for write in due if write.number not in found]

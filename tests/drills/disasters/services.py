@@ -1,5 +1,6 @@
 """The processes that all rounds share: BullMQ and an S3 server."""
 
+import hashlib
 import json
 import os
 import select
@@ -10,10 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from ecosystem.apps import packages
-from support.cluster import TIMEOUT_SECONDS, Failed, Machine, until
+from support.cluster import TIMEOUT_SECONDS, Failed, Machine, run, until
 from support.resp import LOOPBACK, ErrorReply
 
 BUCKET, ACCESS_KEY, SECRET_KEY = "bucket", "the-access-key", "the-secret-key"
+VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 
 
 class BullMQ:
@@ -37,9 +39,9 @@ class BullMQ:
 
 
 def start_minio(machine: Machine, program: str) -> None:
-    """Starts MinIO with one bucket, and points all later child processes at it."""
+    """Starts MinIO with one bucket that keeps versions, and points all later child processes at it."""
     port, objects = machine.port(), machine.folder / "objects"
-    (objects / BUCKET).mkdir(parents=True)
+    objects.mkdir()
     settings = [f"MINIO_{name}=off" for name in ("BROWSER", "UPDATE", "CALLHOME_ENABLE")]
     settings += [f"MINIO_ROOT_USER={ACCESS_KEY}", f"MINIO_ROOT_PASSWORD={SECRET_KEY}", f"HOME={machine.folder}"]
     machine.start(port, "env", *settings, program, "server", "--quiet", "--address", f"{LOOPBACK}:{port}", objects)
@@ -49,6 +51,16 @@ def start_minio(machine: Machine, program: str) -> None:
         AWS_ENDPOINT_URL=f"http://{LOOPBACK}:{port}", AWS_ACCESS_KEY_ID=ACCESS_KEY, AWS_SECRET_ACCESS_KEY=SECRET_KEY
     )
     until(lambda: is_healthy(port), "MinIO starts")
+    put(port, BUCKET, "")
+    put(port, f"{BUCKET}?versioning=", VERSIONING)
+
+
+def put(port: int, path: str, body: str) -> None:
+    """Sends a signed request to MinIO, which must succeed."""
+    login = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{ACCESS_KEY}:{SECRET_KEY}"]
+    content = ["--header", f"x-amz-content-sha256: {hashlib.sha256(body.encode()).hexdigest()}", "--data", body]
+    url = f"http://{LOOPBACK}:{port}/{path}"
+    run("curl", "--silent", "--fail-with-body", "--noproxy", LOOPBACK, "--request", "PUT", *login, *content, url)
 
 
 def is_healthy(port: int) -> bool:
