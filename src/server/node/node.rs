@@ -602,13 +602,6 @@ impl Node {
         ]
     }
 
-    /// Returns the names of the problems that the status shows.
-    #[must_use]
-    pub fn problem_names(&self, now: Now) -> Vec<&'static str> {
-        let problems = crate::admin::diagnosis::problems(self, now);
-        problems.iter().map(|problem| problem.kind.name()).collect()
-    }
-
     /// Records where the archive is, for STATUS.
     pub fn name_archive(&mut self, name: &str) {
         self.monitoring.stats.archive_name = name.escape_debug().to_string();

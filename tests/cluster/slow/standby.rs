@@ -203,7 +203,7 @@ fn after_a_switch_a_standby_that_returns_empty_is_fenced_but_a_detached_one_is_n
     wait_until("a standby", || !text(standby.ports[0], "STATUS").contains("former"));
     run(&["promote", near, "--detach"], 0, "independent");
     wait_until("the end of the watch", || {
-        !text(standby.ports[0], "FOLLOW STATUS").contains("standby")
+        !quorate(&["cli", far, "FOLLOW", "STATUS"]).stdout.contains("standby")
     });
     send(&source, "SET k 1");
 }

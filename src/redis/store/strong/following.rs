@@ -76,9 +76,9 @@ impl Following {
     pub const STAGING: &[u8] = b" staging";
     /// The field with the time of FOLLOW SYNCED.
     pub const SYNCED: &[u8] = b" synced";
-    /// The field that a forced promotion sets, until the former source has become a standby. It outlasts FOLLOW STOP.
+    /// The field with what a promoted cluster last saw of its former source. It outlasts FOLLOW STOP.
     pub const WATCH: &[u8] = b" watch";
-    /// The values of [`Following::WATCH`].
+    /// The values of [`Following::WATCH`] that are problems.
     pub const IS_FENCED: &str = "fenced";
     pub const IS_UNFENCED: &str = "unfenced";
 

@@ -249,6 +249,12 @@ impl Node {
         if self.checkpoint.is_idle() { wanted } else { 0 }
     }
 
+    /// Returns the names of the problems that the status shows.
+    #[must_use]
+    pub fn problem_names(&self, now: Now) -> Vec<&'static str> {
+        diagnosis::problems(self, now).iter().map(|problem| problem.kind.name()).collect()
+    }
+
     pub const fn settings(&self) -> &Settings {
         &self.monitoring.observer.settings
     }

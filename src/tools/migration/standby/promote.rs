@@ -165,9 +165,9 @@ impl Promote {
         match shards.iter().find_map(|shard| shard.source.as_ref()) {
             Some(source) if shards.iter().all(|it| it.positions.is_empty()) => {
                 Err(Failure::Refused(format!(
-                    "{nodes} is fenced in favour of {}, and is no standby. If that one is open, make this one its standby \
-                 with `quorate demote`. Otherwise repeat the command that was interrupted. If it is lost for good, \
-                 --detach opens this one",
+                    "{nodes} is fenced in favour of {}, and is no standby. If that one is open, make this one its \
+                     standby with `quorate demote`. Otherwise repeat the command that was interrupted. If it is lost \
+                     for good, --detach opens this one",
                     escape_controls(source)
                 )))
             }

@@ -154,7 +154,9 @@ impl Session {
             (b"ping", 0) => self.reply().simple("PONG"),
             (b"echo" | b"ping", 1) => self.reply().bulk(word(1)),
             // A client must be able to subscribe at a closed cluster, to hear when that opens.
-            (b"hello", _) if report.names_nobody() && !report.watch.is_closed() => self.reply().error(report.why_nobody()),
+            (b"hello", _) if report.names_nobody() && !report.watch.is_closed() => {
+                self.reply().error(report.why_nobody());
+            }
             (b"hello", _) => self.hello(rest),
             (b"info", _) => self.reply().lines(&report.info()),
             (b"psubscribe", 1..) => self.subscribe(Topic::Pattern, rest),
