@@ -14,16 +14,16 @@ Examples:
   quorate promote far1:9000 --force    open the standby even if its source is lost
   quorate promote far1:9000 --detach   open it for a drill, and leave the source alone
 
-If it is interrupted, run it again. The source gets the login in its own flags, or else in the setting
-standby-config, or else the same.
+If it is interrupted, run it again. The source gets the login in its own flags, or
+else in the setting standby-config, or else the same.
 It waits 20 s for a cluster that makes no progress.";
 
 const DEMOTE_NOTES: &str = "\
 Examples:
   quorate demote db1:9000 --standby-of far1:9000 --yes    replace its data, and keep following
 
-It ends when the copy is complete. The source gets the login in its own flags, or else in the setting
-standby-config, or else the same.
+It ends when the copy is complete. The source gets the login in its own flags, or
+else in the setting standby-config, or else the same.
 It waits 20 s for a cluster that makes no progress.";
 
 #[derive(Debug, Args)]
@@ -33,11 +33,11 @@ pub(super) struct PromoteFlags {
     #[arg(value_name = "HOST:PORT,...", required_unless_present = "at")]
     nodes: Option<String>,
 
-    /// If the source can't hand over, give up its latest writes, and fence it when it returns
+    /// Give up a lost source's latest writes, and fence it when it returns
     #[arg(long)]
     force: bool,
 
-    /// Open the cluster with the keys that it has, and never contact the other one
+    /// Open with the present keys, and never contact the other cluster
     ///
     /// This is for a drill, or for when the other cluster is gone for good. It also opens a fenced cluster, and the
     /// target of `quorate import --follow`. An incomplete copy needs --force too.

@@ -33,9 +33,11 @@ fn replay(section: &str) -> usize {
             let outcome = quorate(&words);
             let printed = outcome.stdout + &outcome.stderr;
             println!("{command}\n{printed}");
-            let code = if shown.contains("quorate: ") { 2 } else { 0 };
-            assert!(words[0] == "cli" || outcome.code == Some(code), "{:?}", outcome.code);
-            shown.lines().all(|shown| printed.lines().any(|line| is_shown(line, shown)))
+            let fits = shown.lines().all(|shown| printed.lines().any(|line| is_shown(line, shown)));
+            let is_outage = shown.contains("so requests for its slots fail");
+            let code = if shown.contains("quorate: ") { 2 } else { i32::from(is_outage) };
+            assert!(!fits || words[0] == "cli" || outcome.code == Some(code), "{:?}", outcome.code);
+            fits
         };
         match words[0] {
             "shards" => assert!(prints_it() && prints_it()),

@@ -36,7 +36,7 @@ const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have y
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "follow" -2 Server [] "" ""
-        "FOLLOW START|APPLY|SET|STATUS|STOP|SYNCED ..."
+        "FOLLOW subcommand [argument ...]"
         "Repeat the writes of another server, for quorate import --follow";
 };
 
