@@ -23,6 +23,7 @@ const OF_BENCHMARKS: &[&str] = &[
     "force",
     "fsync",
     "max-memory-databases",
+    "megabytes",
     "mib",
     "only",
     "quorate",

@@ -183,7 +183,7 @@ impl<F> Uploader<F> {
         store: &mut impl Store,
     ) -> Result<(), Error> {
         let Role::Uploading(run) = &mut self.role else {
-            return self.take_over(now, view, disk, store);
+            return self.take_over(now, view, is_closing, disk, store);
         };
         // This comes first, because a sweep needs a view from after the upload of its manifest.
         if self.uncleaned.as_ref().is_none_or(|(_, retry_at)| now.mono >= *retry_at) {
@@ -218,6 +218,7 @@ impl<F> Uploader<F> {
         &mut self,
         now: Now,
         view: &View,
+        is_closing: bool,
         disk: &mut impl Disk<File = F>,
         store: &mut impl Store,
     ) -> Result<(), Error> {
@@ -242,8 +243,9 @@ impl<F> Uploader<F> {
             self.status.has_more = true;
             return Ok(());
         };
-        // No successor can have a lower number than the first.
-        if id.number > 1 && !confirmation.poll(view) {
+        // No successor can have a lower number than the first, and a node that has ended as the only voter has none.
+        let is_last = is_closing && view.is_alone;
+        if id.number > 1 && !is_last && !confirmation.poll(view) {
             return Ok(());
         }
         let start = start_of(*id, manifest, self.last.map(|last| last.term), view.is_alone);

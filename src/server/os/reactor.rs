@@ -305,12 +305,10 @@ impl Reactor {
         while !self.has_ended() {
             self.sleep_and_turn(self.sleep_time(), &mut events)?;
         }
-        if let Some(guard) = &mut self.archive_guard
-            && !guard.is_granted()
-        {
+        if let Some(guard) = &mut self.archive_guard {
             guard.await_decision(&self.node);
-            self.update_archive(self.clock.now());
         }
+        self.update_archive(self.clock.now());
         self.dumps.into_iter().for_each(DumpThread::close);
         self.disk.map_or(Ok(()), DiskThreads::close)?;
         if let Some(why) = self.node.failure_of_last_dump() {

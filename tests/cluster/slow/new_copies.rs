@@ -166,7 +166,9 @@ fn a_new_copy_needs_the_databases_of_the_old_one() {
     first.kill();
     let mut second = follow(&url(redis.port), &nodes, &[]);
     wait_for_output(&second, "other values of --db");
-    assert_eq!((second.wait().code(), nodes.client(0).ask("GET own").as_str()), (Some(2), "1"));
+    assert_eq!(second.wait().code(), Some(2));
+    let keyspace = nodes.client(0).info("keyspace");
+    assert!(keyspace.contains("db0:keys=1,"), "{keyspace}");
 }
 
 #[test]

@@ -54,7 +54,7 @@ impl ArchiveGuard {
         Self { reader, admission: Admission::Undecided }
     }
 
-    pub(crate) fn is_granted(&self) -> bool {
+    fn is_granted(&self) -> bool {
         self.admission == Admission::Granted
     }
 
