@@ -68,3 +68,9 @@ fn bugs_in_the_states_of_an_index_are_found() {
         assert_eq!(failing_oracle(&case, None), None);
     }
 }
+
+#[test]
+fn a_drop_with_shards_may_delete_a_document_in_each_of_its_rounds() {
+    let case = include_str!("../../cases/exact/write_between_the_rounds_of_a_drop.json");
+    assert_eq!(failing_oracle(&Case::from_json(case).expect("a case"), None), None);
+}

@@ -89,6 +89,7 @@ impl<'c> Searches<'c> {
             skew_us: self.case.skew_us(view.now_us),
             evicts: self.case.evicts(),
             has_lost: view.has_lost,
+            has_shards: self.case.shards.is_some(),
         };
         let (mut is_served, mut retry) = (true, None);
         for &Request { op, revision, ref commands } in &session.open {

@@ -7,7 +7,7 @@
 //!
 //! Each document is judged by itself, because with shards a search is no snapshot of all keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::case::search::{Document, DocumentKey, Expiry, Filter, Format, SearchOp};
 pub use register::Moment;
@@ -28,6 +28,8 @@ pub struct Model {
     revision: u64,
     /// The client, the time and the revision of each flush that is not acknowledged.
     flushes: Vec<(usize, u64, u64)>,
+    /// The revisions of the requests that drop an index.
+    drops: BTreeSet<u64>,
 }
 
 /// What a reply means.
@@ -53,6 +55,7 @@ pub struct Context {
     pub evicts: bool,
     /// Whether a disaster recovery start or a rescue may have lost committed writes.
     pub has_lost: bool,
+    pub has_shards: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,12 +81,15 @@ impl Model {
         let names =
             ops.filter_map(change).map(|(name, _)| name).chain(Format::ALL.map(Name::Index));
         let registers = names.map(|name| (name, unwritten.clone())).collect();
-        Self { registers, unwritten, revision: 0, flushes: Vec::new() }
+        Self { registers, unwritten, revision: 0, flushes: Vec::new(), drops: BTreeSet::new() }
     }
 
     /// Returns the revision of a request that is being sent.
     pub fn on_sent(&mut self, op: SearchOp, now_us: u64) -> u64 {
         self.revision += 1;
+        if matches!(op, SearchOp::Drop { .. }) {
+            self.drops.insert(self.revision);
+        }
         for (name, register) in &mut self.registers {
             let value = match (op, name) {
                 (SearchOp::Drop { format, deletes_documents }, Name::Document(key)) => {
@@ -167,11 +173,13 @@ impl Model {
         self.registers.values_mut().for_each(|it| it.on_current(revision, sent, now_us));
     }
 
-    /// A write that alone explains a reply is committed, and has replaced the earlier ones.
+    /// A write that alone explains a reply is committed, and has replaced the earlier ones. With shards that does not
+    /// hold for FT.DROPINDEX, whose second round also deletes the documents that shard 0 has got since the first.
     fn on_seen(&mut self, states: &scan::States, context: Context) {
         for (key, possible) in states {
             if let [(revision, _), others @ ..] = &possible[..]
                 && others.iter().all(|(other, _)| other == revision)
+                && !(context.has_shards && self.drops.contains(revision))
                 && let Some(register) = self.registers.get_mut(&Name::Document(*key))
             {
                 register.on_current(*revision, context.sent, context.now_us);
