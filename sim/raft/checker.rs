@@ -33,7 +33,7 @@ impl Checker {
     pub(crate) fn configuration(&self) -> Option<&Configuration> {
         self.committed.iter().rev().find_map(|(entry, _)| match &entry.payload {
             Payload::Configuration(configuration) => Some(&**configuration),
-            Payload::Data(_) | Payload::Piece(_) | Payload::Empty | Payload::Name { .. } => None,
+            Payload::Data(_) | Payload::Piece(_) | Payload::Start(_) | Payload::Name { .. } => None,
         })
     }
 

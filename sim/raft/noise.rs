@@ -129,6 +129,6 @@ fn payload(configuration: &Configuration, rng: &mut Rng) -> Payload {
     match rng.below(8) {
         0 => Payload::Configuration(Arc::new(configuration.advanced())),
         1 => Payload::Name { member: NodeId(0), incarnation: 1 },
-        _ => Payload::Empty,
+        _ => Payload::Start(raft::TermId::UNKNOWN),
     }
 }

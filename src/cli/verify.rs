@@ -14,8 +14,8 @@ Examples:
   quorate verify s3://bucket/prod
 
 With exit code 0 the data is intact. With exit code 2 it is damaged, or there is no data. The node
-may be running. Damage is listed with its file and offset. To repair it, start the node with
---repair.";
+may be running. Damage is listed with its file and offset. A member of a cluster repairs it at its
+next start; a single node needs --repair.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs,
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
 
@@ -13,9 +14,18 @@ use log::{
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
-    common::{Nodes, Process, quorate, wait_until},
+    common::{Client, Nodes, Process, quorate, wait_until},
     directory::{expect_refusal, files, killed_node, name},
+    fleet::{Fleet, wait_for_members},
 };
+
+/// Flips a bit in the middle of the data of a file, in place.
+fn flip(path: &Path) {
+    let bytes = fs::read(path).expect("a file");
+    let at = bytes.iter().rposition(|byte| *byte != 0).expect("more than padding") / 2;
+    let file = fs::OpenOptions::new().write(true).open(path).expect("it is there");
+    file.write_all_at(&[bytes[at] ^ 0x40], at as u64).expect("it is ours");
+}
 
 /// The only segment of a node's log.
 fn segment(directory: &Path) -> PathBuf {
@@ -46,13 +56,10 @@ fn damage_is_reported_and_repaired_from_the_peers() {
     let verified = quorate(&verify);
     expect_refusal(&verified, 2, &["is not intact: 1 found"]);
     assert!(verified.stdout.contains(&format!("found       {damaged}, byte ")));
-    expect_refusal(&quorate(&nodes.args(0)), 2, &[&damaged, ", byte ", "damaged", "--repair"]);
     let backup = nodes.data.path().join("backup").display().to_string();
     expect_refusal(&quorate(&["backup", &verify[1], &backup]), 2, &["is damaged"]);
 
-    let mut args = nodes.args(0);
-    args.push("--repair".to_owned());
-    nodes.adopt(0, Process::start(&args));
+    nodes.restart(0);
     let process = nodes.process(0);
     wait_until("its first lines", || process.printed().contains("\ntry "));
     assert!(process.printed().contains("with losses; this node recovers them from its peers"));
@@ -62,6 +69,7 @@ fn damage_is_reported_and_repaired_from_the_peers() {
     assert_eq!(fs::read(&aside[0]).expect("set aside, not removed"), bytes);
     assert_eq!(nodes.wait_for_agreement(&keys), table);
     nodes.client(0).wait_for("DBSIZE", "50");
+    assert!(nodes.client(0).info("persistence").contains("damage_found:1\r\n"));
     let process = nodes.process(0);
     let whole = "lost data recovered";
     wait_until("word that all is there again", || process.logged().contains(whole));
@@ -79,6 +87,52 @@ fn damage_is_reported_and_repaired_from_the_peers() {
     wait_until("its first lines", || process.printed().contains("\ntry "));
     assert!(!process.printed().contains("with losses"), "{}", process.printed());
     assert_eq!(nodes.client(0).table(&keys), table, "it needs no peer to know them");
+}
+
+#[test]
+fn a_single_node_with_damage_stops_and_asks() {
+    let mut nodes = killed_node(20);
+    let damaged = segment(&nodes.directory(0));
+    flip(&damaged);
+    let mut args = nodes.args(0);
+    expect_refusal(&quorate(&args), 2, &[&name(&damaged), ", byte ", "no peers", "--repair"]);
+    assert!(damaged.exists());
+    args.push("--repair".to_owned());
+    nodes.adopt(0, Process::start(&args));
+    nodes.client(0).wait_for("GET k19", "19");
+    assert!(quorate(&["status", &nodes.ports[0].to_string()]).stdout.contains("may be lost): "));
+}
+
+#[test]
+fn a_member_that_has_joined_repairs_its_identity() {
+    let mut fleet = Fleet::found(3, &[]);
+    let [a, b, c, joined, ..] = fleet.ports[..] else { unreachable!() };
+    fleet.join(joined, &[a]);
+    wait_for_members(&[a, b, c, joined]);
+    Client::connect(joined).wait_for("SET k v", "OK");
+    fleet.kill(joined);
+    flip(&fleet.directory(joined).join("identity"));
+    fleet.restart(joined);
+    wait_until("word of it", || fleet.running[&joined].logged().contains("damage: identity"));
+    wait_for_members(&[a, b, c, joined]);
+    Client::connect(joined).wait_for("GET k", "v");
+}
+
+#[test]
+fn a_running_node_finds_damage_and_replaces_the_file() {
+    let mut nodes = Nodes::start_with(1, &["--scrub-interval", "1s"]);
+    let (mut client, directory) = (nodes.client(0), nodes.directory(0));
+    for (round, prefix) in ["log-", "checkpoint-", "identity"].into_iter().enumerate() {
+        assert_eq!(client.ask("INCR n"), (round + 1).to_string());
+        flip(&files(&directory, prefix)[0]);
+        let process = nodes.process(0);
+        wait_until("a repair", || process.logged().matches("has replaced the").count() > round);
+        assert!(process.logged().contains(&format!("damage: {prefix}")), "{}", process.logged());
+    }
+    assert!(client.info("persistence").contains("damage_found:3\r\n"));
+    nodes.kill(0);
+    nodes.restart(0);
+    assert_eq!(nodes.client(0).ask("GET n"), "3");
 }
 
 #[test]

@@ -61,6 +61,7 @@ max-memory-databases = [0, 1]
 keep-history = "2h"
 max-history-size = "5%"
 keep-archive = "3d"
+scrub-interval = "12h"
 max-clients = 77
 max-memory-clients = "100mb"
 client-output-buffer-limit = "pubsub 1mb 0 0"

@@ -113,3 +113,19 @@ fn a_node_that_links_the_two_others_cannot_be_stopped() {
     three.cluster.advance(Millis(1000));
     assert_eq!(objection(&mut three, 0), "the other members can't reach each other");
 }
+
+#[test]
+fn no_node_can_be_stopped_until_a_checkpoint_has_replaced_damaged_files() {
+    let mut three = Three::new();
+    three.cluster.stall_checkpoints(three.nodes[2], true);
+    let (node, now) = three.cluster.drive(three.nodes[2]).expect("it runs");
+    node.handle_damage(now, "log-1");
+    three.cluster.advance(Millis(1000));
+    assert_eq!(problems(&mut three, 2), ["data_damaged"]);
+    assert!(objections(&mut three).iter().all(|why| why.contains("damaged")));
+    three.cluster.stall_checkpoints(three.nodes[2], false);
+    three.cluster.advance(Millis(1000));
+    assert_eq!(objections(&mut three), ["", "", ""]);
+    assert!(three.ask(2, "STATUS").contains("(log-1): the files are repaired"));
+    assert!(three.ask(2, "INFO persistence").contains("damage_found:1"));
+}

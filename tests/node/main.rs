@@ -12,6 +12,7 @@ mod client_pause;
 mod cluster_port;
 mod dialogues;
 mod direct;
+mod diverged;
 mod eviction;
 mod execution_time;
 mod failover;

@@ -80,6 +80,9 @@ pub enum FaultKind {
     /// A bit of synced data flips. The node detects that at its next start.
     BitRot {
         node: usize,
+        /// Whether the node, if it runs, checks all its files when the fault ends.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_scrubbed: bool,
     },
     /// All machines lose power at once.
     Blackout,
@@ -491,7 +494,7 @@ impl FaultKind {
         match self {
             Self::Blackout | Self::ClocksSet { .. } | Self::SlowReader { .. } => Vec::new(),
             Self::Absence { node, .. }
-            | Self::BitRot { node }
+            | Self::BitRot { node, .. }
             | Self::BrokenLinks { node }
             | Self::Busy { node }
             | Self::BusyAgain { node }
@@ -659,7 +662,7 @@ impl FaultKind {
     fn describe_machine(self) -> String {
         match self {
             Self::Absence { node, .. } => format!("n{node} is down for long"),
-            Self::BitRot { node } => format!("a bit flips on the disk of n{node}"),
+            Self::BitRot { node, .. } => format!("a bit flips on the disk of n{node}"),
             Self::Blackout => "no node has power".to_owned(),
             Self::Busy { node } => format!("n{node} is busy"),
             Self::BusyAgain { node } => format!("n{node} is busy again"),

@@ -90,6 +90,8 @@ pub(super) struct Drive {
     pub(super) seen: Option<Extent>,
     /// The file and bit that were flipped, if no incarnation has started since.
     pub(super) rotten: Option<(String, usize)>,
+    /// Whether the running node has checked its files since that bit was flipped.
+    pub(super) is_scrubbed: bool,
     /// The name and the removed tail of the segment that was truncated, if no incarnation has started since.
     pub(super) cut: Option<(String, Vec<u8>)>,
 }
@@ -109,7 +111,7 @@ impl Drive {
         disaster: bool,
         replay: &mut dyn FnMut(Entry<'_>),
     ) -> Result<Found, OpenError> {
-        // An operator who starts with `--repair` already knows about the damage.
+        // A start that repairs already knows about the damage.
         let tells = *mode == Mode::Normal && self.repair_misdirected();
         self.repair_unvouched_rot();
         let healthy = self.healthy(home, wall_ms);
@@ -138,7 +140,7 @@ impl Drive {
         if std::mem::take(&mut self.forgets) && loss == Loss::None {
             self.wrong = Some("does not say that it may have lost what was not synced");
         }
-        (self.loss, self.unsynced, self.cut) = (loss, false, None);
+        (self.loss, self.unsynced, self.cut, self.is_scrubbed) = (loss, false, None, false);
         let found = Found::of(&opened, disaster);
         let mut appender = opened.appender;
         appender.set_segment_size(segment_size);
@@ -434,7 +436,7 @@ impl World<'_> {
                     return Some(node);
                 }
                 Err(OpenError::Damage(_)) if drive.is_harmed() && mode == Mode::Normal => {
-                    // The operator reads the error, and starts with `--repair`.
+                    // A member repairs by itself. A single node's operator starts it with `--repair`.
                     self.note_damage(id);
                     if self.hosts.len() == 1 {
                         self.note_loss_of_only_replica(id);

@@ -54,8 +54,11 @@ pub(super) struct Probe {
 }
 
 impl World<'_> {
-    /// Checks point-in-time recovery on a few nodes. A simulated disk keeps all of its history.
+    /// Checks the files, and point-in-time recovery on a few nodes. A simulated disk keeps all of its history.
     pub(super) fn check_histories(&mut self) -> Result<(), Failure> {
+        for host in &self.hosts {
+            host.node.iter().try_for_each(|node| host.drive.check_files(node))?;
+        }
         let may_be_damaged = self.case.faults.iter().any(|fault| {
             matches!(fault.kind.class(), FaultClass::BitRot | FaultClass::MisdirectedWrite)
         });

@@ -76,6 +76,7 @@ mod redis_replica;
 mod refusals;
 mod restored;
 mod runaway;
+mod scrubbing;
 mod sessions;
 pub mod shards;
 mod stop;

@@ -93,7 +93,7 @@ impl World<'_> {
     fn inject(&mut self, index: usize, kind: FaultKind) {
         match kind {
             FaultKind::Absence { node, runs: false } => self.go_down(node, true),
-            FaultKind::BitRot { node } => self.rot(node),
+            FaultKind::BitRot { node, .. } => self.rot(node),
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.go_down(node, false)),
             FaultKind::BrokenLinks { node } => {
                 self.some_links(node).into_iter().for_each(|end| self.break_end(end));
@@ -272,6 +272,7 @@ impl World<'_> {
             | FaultKind::PowerLoss { node }
             | FaultKind::Stop { node }
             | FaultKind::Wipe { node } => self.come_up(node),
+            FaultKind::BitRot { node, is_scrubbed: true } => self.scrub(node),
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.come_up(node)),
             FaultKind::Busy { node } | FaultKind::BusyAgain { node } => {
                 self.end_long_turn(node, index)
@@ -334,6 +335,17 @@ impl World<'_> {
         let mut chance = self.disk_chance(node);
         if !self.may_harm(node) || !self.hosts[node].drive.rot(&mut chance) {
             self.fired[FaultClass::BitRot as usize] -= 1;
+        }
+    }
+
+    /// Has a node check its files, if it is running.
+    fn scrub(&mut self, id: usize) {
+        let (now, host) = (self.now(id), &mut self.hosts[id]);
+        if !host.is_still()
+            && let Some(node) = &mut host.node
+            && host.drive.scrub(node, now)
+        {
+            self.turn(id);
         }
     }
 

@@ -10,7 +10,7 @@ pub(super) fn group(kind: &str) -> usize {
         "Ack" | "Append" | "AppendAck" | "Begin" | "Durable" | "Flush" | "Logged" | "Part"
         | "Record" | "Watermark" => 0,
         "Campaign" | "Heartbeat" | "Outdated" | "PreCampaign" | "PreVote" | "Stand" | "Suggest"
-        | "Transfer" | "Vote" => 1,
+        | "TermStarts" | "Transfer" | "Vote" => 1,
         "Answer" | "Answers" | "Ask" | "Clients" | "Forward" | "FullAnswers" | "Gone"
         | "ListClients" | "Locate" | "Located" | "Query" | "QueryFull" | "ReadIndex" | "Relay"
         | "Replies" | "Subscriptions" | "Used" | "Waits" => 2,

@@ -7,6 +7,7 @@ mod following;
 mod kills;
 mod meter;
 mod page;
+mod scrubbing;
 mod search;
 mod shards;
 mod standby;

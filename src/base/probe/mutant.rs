@@ -3,7 +3,7 @@
 named! {
     /// A planted bug.
     Mutant {
-        // The strong databases. The rules L1 to L19 are those of `docs/internals`.
+        // The strong databases. The rules L1 to L20 are those of `docs/internals`.
         /// L2: a deposed leader keeps the changes that were not committed.
         NoUndo => "no_undo",
         /// L3: a leader shows changes that are not committed.
@@ -398,6 +398,12 @@ named! {
         FailedIndexStays => "failed_index_stays",
         /// A restarted node counts as ready, and as a reason to stop another, before it has built its indexes.
         ReadyBeforeIndexes => "ready_before_indexes",
+        /// A running node does not replace the files in which damage was found.
+        KeepsDamagedFiles => "keeps_damaged_files",
+        /// L20: a member takes the entries of two leaders of one term for the same.
+        IgnoresTermIds => "ignores_term_ids",
+        /// L20: a member follows a leader whose log lacks its committed entries.
+        FollowsDivergedLeader => "follows_diverged_leader",
     }
 }
 

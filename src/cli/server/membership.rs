@@ -5,7 +5,7 @@ use std::{path::Path, sync::mpsc, thread, time::Duration};
 
 use base::members::{MemberAddress, Members};
 use client::Retry;
-use log::{Disk as _, Home, OpenError};
+use log::{Disk as _, Home, OpenError, Owner};
 use node::discovery::{Discovery, State};
 use os::{
     AccessOptions, DataOptions, Directory, JoinResponse, Listeners, NodeError, idle_while,
@@ -154,11 +154,24 @@ impl MembershipOptions<'_> {
                 self.resume(&home)
             }
             // Data without an identity is a restored backup, or is damaged.
-            None if self.discovers && !self.data.repair => Ok(self.from_flags.clone()),
+            None if self.discovers && !self.data.repair && !self.has_files_of_joined_member() => {
+                Ok(self.from_flags.clone())
+            }
             None if !self.join.is_empty() && !is_of_other_release() => self.join(),
             // Opening the directory later detects whether it belongs to another node or another release.
             Some(_) | None => Ok(self.from_flags.clone()),
         }
+    }
+
+    /// Returns the node that has written the log and the checkpoint.
+    fn owner_of_files(&self) -> Option<Owner> {
+        log::owner_of_files(&mut Directory::open_read_only(&self.data.path).ok()?)
+    }
+
+    /// Whether the files are not those of the founder that the flags describe.
+    fn has_files_of_joined_member(&self) -> bool {
+        let founder = (self.from_flags.cluster_id(), self.from_flags.me());
+        self.owner_of_files().is_some_and(|owner| (owner.cluster, owner.node) != founder)
     }
 
     fn own(&self) -> &MemberAddress {
@@ -248,8 +261,10 @@ impl MembershipOptions<'_> {
     fn join(&self) -> Result<Members, Failure> {
         // This also checks that the directory is usable, before the cluster depends on this node.
         let names = self.own_directory()?.names()?;
-        if names.iter().any(|name| is_data(name)) && !is_empty(&self.data.path) && !self.data.repair
-        {
+        let has_data = names.iter().any(|name| is_data(name)) && !is_empty(&self.data.path);
+        // A node whose identity is damaged only asks for the members, because the files may be another cluster's.
+        let may_add = !has_data || self.data.repair;
+        if !may_add && self.owner_of_files().is_none() {
             return Err(self.refuse(format_args!(
                 "it has data, but no readable identity. If it is a restored backup, start a new cluster with \
                  --peers instead of --join. If it is damaged, add --repair. Otherwise join with another, empty \
@@ -260,7 +275,16 @@ impl MembershipOptions<'_> {
         let mut retry = Retry::within(JOIN_TIMEOUT, PAUSE);
         let (mut logged, mut why) = (Vec::new(), "--join names only this node itself".to_owned());
         for member in self.join.iter().filter(|member| *member != own).cycle() {
-            why = match send_join_request(member, own, true, tls.as_mut()) {
+            why = match send_join_request(member, own, may_add, tls.as_mut()) {
+                Ok(JoinResponse::Configuration { configuration, .. }) if !may_add => {
+                    match Members::joining(configuration, own) {
+                        Some(members) => return Ok(members),
+                        None => format!(
+                            "this node has data but no readable identity, and {member} does not list it; \
+                             to add it, join with another, empty directory"
+                        ),
+                    }
+                }
                 Ok(JoinResponse::Configuration { configuration, delay, .. })
                     if delay.is_empty() =>
                 {

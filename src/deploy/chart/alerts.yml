@@ -103,6 +103,20 @@ groups:
           summary: "{{ $labels.instance }} has other keys than the leader"
           runbook: docs/operate/failures.md#keys-differ
 
+      - alert: QuorateMemberDiverged
+        expr: max by (job) (quorate_problem{problem="member_diverged"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "A member of {{ $labels.job }} has acknowledged writes that the leader lacks"
+          runbook: docs/operate/failures.md#diverged-logs
+
+      - alert: QuorateDataDamaged
+        expr: quorate_problem{problem="data_damaged"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found damage in its files"
+          runbook: docs/operate/failures.md#damaged-files
+
       - alert: QuorateDisplaced
         expr: quorate_problem{problem="displaced"} == 1
         for: 30s

@@ -31,6 +31,9 @@ pub trait Disk {
     fn read(&mut self, file: &Self::File, offset: u64, into: &mut [u8])
     -> Result<usize, DiskError>;
 
+    /// Drops a file from the system's cache, so that the next read comes from the medium.
+    fn evict(&mut self, _: &Self::File) {}
+
     /// Writes `bytes` at `offset`. After an error any part of them may have been written.
     fn write(&mut self, file: &Self::File, offset: u64, bytes: &[u8]) -> Result<(), DiskError>;
 

@@ -193,6 +193,11 @@ impl Home {
         Some(Identity::load(disk).ok()?.ok()?.home)
     }
 
+    /// Whether a directory's identity file can be read, but is not what was written.
+    pub fn is_damaged<D: Disk>(disk: &mut D) -> bool {
+        matches!(Identity::load(disk), Ok(Err(Fault::Identity)))
+    }
+
     /// Whether a directory's identity file has a format that this release does not know.
     pub fn has_unknown_format<D: Disk>(disk: &mut D) -> bool {
         matches!(Identity::load(disk), Ok(Err(Fault::Format { .. })))

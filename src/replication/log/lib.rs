@@ -24,7 +24,8 @@
 //! A checkpoint is written while the log keeps growing, and is exact only together with the log from its start on. It
 //! gets its final name after it is synced, and only then do older files become history ([`kept`]). [`open`] replays the
 //! newest checkpoint and the log after it, and fails if they are damaged. With [`Mode::Repair`] it keeps what is
-//! intact, and the node counts as having lost data until [`recovered`]. [`archive`] copies a directory to another disk.
+//! intact, and the node counts as having lost data until [`recovered`]. A [`Scrubber`] finds damage while the node
+//! runs. [`archive`] copies a directory to another disk.
 //!
 //! Checksums detect accidents, not forgery. Whoever opens a directory must lock it.
 
@@ -50,6 +51,7 @@ mod loss;
 mod recover;
 // Public because the tests in `sim/disk` change a file in the middle of a scan.
 pub mod scan;
+mod scrub;
 mod tail;
 mod unused;
 mod verify;
@@ -76,6 +78,7 @@ pub use listing::{Listing, Origin, ReadError};
 pub use loss::{ended, lacks_log};
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open};
 pub use scan::{Cut, Fault, Finding, Progress};
+pub use scrub::{Scrubbed, Scrubber};
 pub use tail::Tail;
 pub use unused::{clear, is_unused};
-pub use verify::{Verified, verify};
+pub use verify::{Verified, owner_of_files, verify};

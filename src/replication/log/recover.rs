@@ -8,7 +8,7 @@
 //!
 //! Opening can be interrupted at any point, and the next attempt starts over.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use super::{
     append::Appender,
@@ -24,6 +24,9 @@ use super::{
     kept,
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
+
+/// The number of repairs whose damaged files are kept.
+const REPAIRS_KEPT: usize = 3;
 
 /// What to do on damage.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,6 +88,14 @@ impl Report {
     pub fn lost(&self) -> bool {
         self.loss != Loss::None
     }
+
+    /// Describes the first damage that this start has found, if any.
+    pub fn damage(&self) -> Option<String> {
+        let finding = self.salvaged.as_ref().and_then(|salvaged| salvaged.findings.first());
+        let is_short =
+            || (self.lacks == Loss::More).then(|| "the end of the log is missing".into());
+        finding.map(Finding::to_string).or_else(is_short)
+    }
 }
 
 /// What a repair did.
@@ -131,8 +142,8 @@ impl fmt::Display for OpenError {
                 }
                 write!(
                     f,
-                    "start with --repair to keep what is intact and get the rest from the peers; a node \
-                     without peers needs a backup for the rest. Keep the directory: it may hold the only \
+                    "this node has no peers to recover from. Restore a backup into another directory, or start \
+                     with --repair to go on with what is intact. Keep the directory: it may hold the only \
                      copy of some writes"
                 )
             }
@@ -464,6 +475,25 @@ fn set_aside<D: Disk>(
             aside.push(to);
         }
     }
+    remove_earlier_aside(disk, suffix)?;
     disk.sync_names()?;
     Ok(aside)
+}
+
+/// Removes the files of earlier repairs beyond [`REPAIRS_KEPT`]. Those repairs have copied what was intact in them.
+fn remove_earlier_aside<D: Disk>(disk: &mut D, suffix: &str) -> Result<(), DiskError> {
+    let time_of = |name: &str| {
+        let (file, time) = name.split_once(".damaged-")?;
+        let is_of_repair = file == IDENTITY || Kind::of(file).is_some();
+        time.parse::<u64>().ok().filter(|_| is_of_repair && time != suffix)
+    };
+    let names = disk.names()?;
+    let times = BTreeSet::from_iter(names.iter().filter_map(|name| time_of(name)));
+    let Some(&newest_removed) = times.iter().nth_back(REPAIRS_KEPT - 1) else { return Ok(()) };
+    for name in &names {
+        if time_of(name).is_some_and(|time| time <= newest_removed) {
+            disk.remove(name)?;
+        }
+    }
+    Ok(())
 }

@@ -191,6 +191,13 @@ fn open_each<D: Disk>(disk: &mut D, files: &mut Files<D::File>) -> Result<(), (S
     Ok(())
 }
 
+/// Returns the node that has written a directory, according to the headers of its files. Returns `None` if it is empty,
+/// unreadable, or a restored backup.
+pub fn owner_of_files<D: Disk>(disk: &mut D) -> Option<Owner> {
+    let files = Files::of(&disk.names().ok()?, false);
+    any_owner(disk, &files).ok().filter(|owner| *owner != Owner::NOBODY)
+}
+
 /// Returns the owner according to the file headers, for a directory without a readable identity file.
 fn any_owner<D: Disk>(disk: &mut D, files: &Files<D::File>) -> Result<Owner, DiskError> {
     let segments = files.segments.iter().map(|source| (Kind::Segment, source));

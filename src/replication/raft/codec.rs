@@ -10,21 +10,29 @@
 //!                                        then the lease in milliseconds u64, unless it is 0
 //!                            4 snapshot  position, configuration
 //!   message   term u64, incarnation u64, kind u8, then its fields in the order of their declaration
+//!   starts    for each term, its first position and its id u64
 //! ```
+//! The first entry of a term has kind 3, with member 65535 and the id of the term. Earlier releases take that for the
+//! recovery of a member that does not exist, and store it unchanged.
 
 use crate::{
-    entry::{DataLoss, Entry, Index, Payload, Position, Promise, Record, Snapshot, Term},
+    entry::{DataLoss, Entry, Index, Payload, Position, Promise, Record, Snapshot, Term, TermId},
     message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Vote},
+    term_starts::{TermStart, TermStarts},
 };
 use base::{
     limits::Timing,
     members::Configuration,
-    record::fields::{Body as Out, Fields},
+    record::{
+        NodeId,
+        fields::{Body as Out, Fields},
+    },
     time::{Instant, Millis},
 };
 
 /// The highest term or index that is decoded, so that incrementing a decoded number can't overflow.
 const NUMBER_MAX: u64 = 1 << 60;
+const NOBODY: NodeId = NodeId(u16::MAX);
 
 impl Record {
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -157,6 +165,30 @@ impl Message {
     }
 }
 
+impl TermStarts {
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        for start in self.iter() {
+            put_position(Out::of(out), start.first).u64(start.id.0);
+        }
+    }
+
+    /// Decodes a list, which must take up all of `bytes`. Rejects it unless its terms and indexes increase.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (fields, mut starts) = (&mut Fields::of(bytes), Self::default());
+        let mut last = Position::default();
+        while !fields.is_empty() {
+            let first = position(fields)?;
+            if first.term <= last.term || first.index <= last.index {
+                return None;
+            }
+            starts.push(TermStart { first, id: TermId(fields.u64()?) });
+            last = first;
+        }
+        Some(starts)
+    }
+}
+
 /// Decodes an `Append`. Rejects it if the terms of its entries decrease, or exceed the leader's term.
 fn append(fields: &mut Fields<'_>, leader: Term) -> Option<Append> {
     let (previous, count) = (position(fields)?, fields.u32()?);
@@ -174,7 +206,8 @@ fn put_position(out: Out<'_>, position: Position) -> Out<'_> {
 fn put_entry<'v>(out: Out<'v>, entry: &Entry) -> Out<'v> {
     let out = out.u64(entry.term.0);
     match &entry.payload {
-        Payload::Empty => out.u8(0).long(&[]),
+        Payload::Start(TermId::UNKNOWN) => out.u8(0).long(&[]),
+        Payload::Start(id) => out.u8(3).u32(10).node(NOBODY).u64(id.0),
         Payload::Data(bytes) => out.u8(1).long(bytes.own()),
         Payload::Piece(bytes) => out.u8(4).long(bytes.own()),
         Payload::Configuration(configuration) => out.u8(2).long(&configuration.encode()),
@@ -185,11 +218,14 @@ fn put_entry<'v>(out: Out<'v>, entry: &Entry) -> Out<'v> {
 fn entry(fields: &mut Fields<'_>) -> Option<Entry> {
     let (term, kind, mut body) = (term(fields)?, fields.u8()?, Fields::of(fields.long()?));
     let payload = match kind {
-        0 => Payload::Empty,
+        0 => Payload::Start(TermId::UNKNOWN),
         1 => Payload::Data(body.rest()?.to_vec().into()),
         4 => Payload::Piece(body.rest()?.to_vec().into()),
         2 => Payload::Configuration(Configuration::decode(body.rest()?)?.into()),
-        3 => Payload::Name { member: body.node()?, incarnation: body.u64()? },
+        3 => match (body.node()?, body.u64()?) {
+            (NOBODY, id) if id != TermId::UNKNOWN.0 => Payload::Start(TermId(id)),
+            (member, incarnation) => Payload::Name { member, incarnation },
+        },
         _ => return None,
     };
     body.is_empty().then_some(Entry { term, payload })

@@ -95,6 +95,7 @@ impl Raft {
         let voted_before =
             || configuration.voters().chain(configuration.candidates()).any(|id| id == local.me);
         local.fitness != Fitness::Void
+            && !self.has_diverged()
             && (local.embargo_end().is_none() || planted(Mutant::StandsDespitePromise))
             && (local.voters.has(local.me) || voted_before() || self.is_needed)
     }

@@ -1,6 +1,10 @@
 //! What a member stores: log entries, its term and vote (`Promise`), and the metadata of a snapshot.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
 
 use crate::bytes::{Bytes, join};
 use base::{members::Configuration, record::NodeId, time::Millis};
@@ -8,6 +12,29 @@ use base::{members::Configuration, record::NodeId, time::Millis};
 /// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(pub u64);
+
+/// Tells apart the leaders of one term. It is [`TermId::UNKNOWN`] if the leader ran an earlier release, or began with
+/// the configuration of a rescue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TermId(pub u64);
+
+impl TermId {
+    pub const UNKNOWN: Self = Self(0);
+
+    /// An incarnation leads a term at most once, because it remembers that until it ends.
+    pub(crate) const fn of(leader: NodeId, incarnation: u64) -> Self {
+        Self(incarnation << u16::BITS | leader.0 as u64)
+    }
+
+    pub(crate) fn differs_from(self, other: Self) -> bool {
+        self != other && self != Self::UNKNOWN && other != Self::UNKNOWN
+    }
+}
+
+/// Hashes nothing, because no disk of the exhaustive searches forgets unnoticed.
+impl Hash for TermId {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
 
 /// The index of a log entry. The first entry has index 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,7 +80,7 @@ pub enum Payload {
     /// A part of a large proposal, other than the last. Pieces are ignored unless a `Data` entry of their term follows.
     Piece(Bytes),
     /// The no-op entry with which a leader starts its term. Committing it also commits all entries of earlier terms.
-    Empty,
+    Start(TermId),
     /// A new configuration. It takes effect when it is appended, whether or not it is committed.
     Configuration(Arc<Configuration>),
     /// Ends the recovery of this incarnation of a member: its [`DataLoss`] is removed once this entry is committed
@@ -73,7 +100,7 @@ impl Entry {
         const OVERHEAD: u64 = 96;
         match &self.payload {
             Payload::Data(bytes) | Payload::Piece(bytes) => OVERHEAD + bytes.own().len() as u64,
-            Payload::Empty | Payload::Configuration(_) | Payload::Name { .. } => OVERHEAD,
+            Payload::Start(_) | Payload::Configuration(_) | Payload::Name { .. } => OVERHEAD,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
     batching::{BATCH_SIZE_MAX, Batching, Indexes},
-    entry::{DataLoss, Index, Payload},
+    entry::{DataLoss, Index, Payload, TermId},
     follower::{end_recovery, has_recovered},
     lease::Lease,
     local::Local,
@@ -99,7 +99,8 @@ impl Leader {
         let (_, logged) = local.log.configuration_at(last);
         let configuration = Some(Arc::clone(local.voters.configuration()))
             .filter(|configuration| configuration != logged);
-        let first = local.append(configuration.map_or(Payload::Empty, Payload::Configuration));
+        let start = Payload::Start(TermId::of(local.me, local.incarnation));
+        let first = local.append(configuration.map_or(start, Payload::Configuration));
         Self {
             peers,
             batching: Timer::default(),

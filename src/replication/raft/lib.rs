@@ -17,7 +17,7 @@
 //! From the thesis the crate also has pre-vote, check-quorum, ReadIndex, leadership transfer, learners and joint
 //! consensus, and the leader writes to its own disk while it sends. Beyond the thesis, a member may lose its disk: see
 //! [`DataLoss`]. No read depends on a clock, unless the application asks for a [lease](Raft::set_lease). Comments cite
-//! the rules L1 to L19 of `docs/internals`.
+//! the rules L1 to L20 of `docs/internals`.
 //!
 //! Deliberately left out: the contents of snapshots, which the application transfers, and any membership change that
 //! the application did not propose.
@@ -29,6 +29,7 @@
 //! | `voters` | the members that vote, and which answers are a quorum |
 //! | `local` | the state that a member has in every role |
 //! | `follower`, `candidate`, `leader` | the state of each role; `progress` is the leader's view of one follower |
+//! | `term_starts` | whether this log has diverged from a leader's |
 //! | `batching` | when a leader writes and sends its new entries |
 //! | `read_requests` | the read indexes that a follower waits for |
 //! | `lease` | the leader's read lease, and the followers' promises on which it rests |
@@ -55,6 +56,7 @@ mod progress;
 mod queries;
 mod raft;
 mod read_requests;
+mod term_starts;
 mod terms;
 mod timer;
 mod voters;
@@ -63,10 +65,11 @@ mod writing;
 pub use crate::{
     bytes::Bytes,
     election::TERMS_SKIPPED,
-    entry::{DataLoss, Entry, Index, Payload, Position, Promise, Record, Snapshot, Term},
+    entry::{DataLoss, Entry, Index, Payload, Position, Promise, Record, Snapshot, Term, TermId},
     leader::Refused,
     local::Config,
     message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Unfit, Vote},
     raft::Raft,
     read_requests::Question,
+    term_starts::{Comparison, TermStarts},
 };

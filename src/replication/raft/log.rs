@@ -11,7 +11,8 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
-    entry::{Entry, Index, Payload, Position, Snapshot, Term},
+    entry::{Entry, Index, Payload, Position, Snapshot, Term, TermId},
+    term_starts::{TermStart, TermStarts},
     terms::Terms,
 };
 use base::{
@@ -26,6 +27,7 @@ pub(crate) struct Log {
     entries: VecDeque<(Entry, u64)>,
     /// The terms of the dropped entries, up to `base`.
     terms: Terms,
+    pub(crate) starts: TermStarts,
     /// The cumulative size of the entries up to `base`.
     dropped: u64,
     /// The configurations in `entries` with their indexes, oldest first.
@@ -42,6 +44,7 @@ impl Log {
         let at = base.last.index;
         Self {
             terms: Terms::new(base.last),
+            starts: TermStarts::default(),
             base,
             entries: VecDeque::new(),
             dropped: 0,
@@ -152,7 +155,12 @@ impl Log {
     }
 
     pub(crate) fn push(&mut self, mut entry: Entry) -> Index {
-        let index = self.last().index.next();
+        let previous = self.last();
+        let index = previous.index.next();
+        if entry.term > previous.term {
+            let id = if let Payload::Start(id) = entry.payload { id } else { TermId::UNKNOWN };
+            self.starts.push(TermStart { first: Position { term: entry.term, index }, id });
+        }
         if entry.is_piece() {
             self.last_piece = self.last_piece.max(index);
         } else if index.previous() <= self.last_piece {
@@ -171,6 +179,7 @@ impl Log {
         assert!(kept >= self.commit, "a committed entry stays");
         self.entries.truncate((kept.0 - self.base.last.index.0) as usize);
         self.configurations.retain(|(at, _)| *at <= kept);
+        self.starts.truncate(kept);
         (self.written, self.durable) = (self.written.min(kept), self.durable.min(kept));
     }
 

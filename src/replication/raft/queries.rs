@@ -8,6 +8,7 @@ use crate::{
     message::Round,
     raft::{Raft, Role},
     read_requests::Question,
+    term_starts::TermStarts,
     voters::Tally,
 };
 use base::{
@@ -166,6 +167,20 @@ impl Raft {
             last: log.position(index)?,
             configuration: Arc::clone(log.configuration_at(index).1),
         })
+    }
+
+    /// Returns the starts of the terms up to the entry at `last`.
+    #[must_use]
+    pub fn term_starts(&self, last: Index) -> TermStarts {
+        let mut starts = self.local.log.starts.clone();
+        starts.truncate(last);
+        starts
+    }
+
+    /// Whether this member neither campaigns, nor votes, nor accepts entries or snapshots.
+    #[must_use]
+    pub const fn has_diverged(&self) -> bool {
+        self.diverged_in.is_some()
     }
 
     /// Returns the configuration by which this member counts quorums. It may be uncommitted.

@@ -14,6 +14,7 @@ use crate::{
     log::Log,
     message::{Append, Body, Fitness, Message, Round, Unfit},
     read_requests::{Question, ReadRequests},
+    term_starts::{Comparison, TermStarts},
     timer::Timer,
 };
 use base::{
@@ -39,6 +40,8 @@ pub struct Raft {
     pub(crate) is_needed: bool,
     /// See [`Raft::set_damaged`].
     pub(crate) is_damaged: bool,
+    /// See [`Raft::set_diverged`].
+    pub(crate) diverged_in: Option<Term>,
     pub(crate) read_requests: ReadRequests,
     /// Whether `start` was called. Until then the member ignores messages and does not campaign.
     pub(crate) is_started: bool,
@@ -63,6 +66,7 @@ impl Raft {
             election_deadline: None,
             is_needed: false,
             is_damaged: false,
+            diverged_in: None,
             read_requests: ReadRequests::default(),
             is_started: false,
         }
@@ -108,7 +112,7 @@ impl Raft {
     /// Starts a recovery: this member may have lost entries that it acknowledged, or votes that it cast.
     pub fn set_data_loss(&mut self, now: Instant, data_loss: DataLoss, rng: &mut Rng) {
         if data_loss > self.local.promise.data_loss {
-            self.local.promise.data_loss = data_loss;
+            (self.local.promise.data_loss, self.diverged_in) = (data_loss, None);
             self.follow(now, self.local.promise.term, rng);
         }
     }
@@ -234,6 +238,9 @@ impl Raft {
             }
             return Ok(());
         }
+        if self.has_diverged() {
+            return Ok(());
+        }
         let may_campaign =
             body == Body::Stand && self.may_campaign() && !self.local.is_recovering();
         match (body, &mut self.role) {
@@ -343,6 +350,44 @@ impl Raft {
         }
         self.read_requests.on_commit(self.local.log.commit());
         self.local.schedule_commit_write(now);
+    }
+}
+
+/// Diverged logs (L20). A member whose log has diverged takes no part in Raft, which keeps its entries.
+impl Raft {
+    /// Sets the starts of the terms in a snapshot that was just restored or installed.
+    pub fn restore_term_starts(&mut self, mut starts: TermStarts) {
+        let log = &mut self.local.log;
+        if log.last() == log.base() {
+            starts.truncate(log.base().index);
+            log.starts = starts;
+        }
+    }
+
+    /// Compares this log with that of the leader of `term`. A member that has diverged from an earlier leader takes
+    /// part again if this one has its entries.
+    pub fn compare_terms(&mut self, term: Term, leader: &TermStarts) -> Comparison {
+        let log = &self.local.log;
+        let is_outdated = term < self.local.promise.term.max(log.last().term);
+        let Some(committed) = log.position(log.commit()).filter(|_| !is_outdated) else {
+            return Comparison::Unknown;
+        };
+        let comparison = log.starts.compare(committed, leader);
+        if comparison == Comparison::Consistent {
+            self.diverged_in.take_if(|diverged_in| *diverged_in < term);
+        }
+        comparison
+    }
+
+    /// Reports that the leader of `term` lacks entries that may be committed here.
+    pub fn set_diverged(&mut self, now: Instant, term: Term, rng: &mut Rng) {
+        if planted(Mutant::FollowsDivergedLeader) {
+            return;
+        }
+        self.diverged_in = self.diverged_in.max(Some(term));
+        if self.is_started {
+            self.follow(now, self.local.promise.term, rng);
+        }
     }
 }
 
@@ -512,6 +557,7 @@ impl Raft {
         // A `Void` member is recovering, or has lacked a committed entry. In the latter case a quorum without it has
         // all the entries that it discards.
         is_current
+            && !self.has_diverged()
             && (self.local.fitness == Fitness::Void || !self.local.log.matches(snapshot.last))
     }
 

@@ -77,7 +77,7 @@ pub use crate::{
         timeline::{CommittedEntry, HistoryError, Point, Recovered, Span, Timeline, Walked},
     },
     leader::{origins::Response, slow_commands::SlowCommands},
-    message::{BlockProgress, ReplyList, name_of_message},
+    message::{BlockProgress, COMPARES_TERMS, ReplyList, name_of_message},
     pubsub::{
         backlog::{Backlog, Released, Succession, notes_in},
         events::{Address, CommittedEvent, CommittedEvents},

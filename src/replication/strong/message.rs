@@ -1,12 +1,15 @@
 //! The messages between members about the strong databases.
 
-use base::record::NodeId;
+use base::{protocol::Protocol, record::NodeId};
 use data::{
     command::eviction::Policy,
     tx::{Holdups, Lookups, Replies},
 };
 use net::encoding::{self, Body, Encoding, Plain, Rest, Trailing};
 use raft::Term;
+
+/// The first protocol in which a leader sends the starts of its terms.
+pub const COMPARES_TERMS: Protocol = Protocol(21);
 
 net::messages! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +57,8 @@ net::messages! {
         14 Subscriptions { incarnation: u64, number: u64, is_whole: bool, counts: &'a [u8] as Rest },
         /// The memory limit that a follower exceeds, and the name of its eviction policy.
         15 Limit { size: u64, policy: Policy as PolicyName },
+        /// The encoded [`raft::TermStarts`] of the leader of `term`. It precedes the leader's entries on each link.
+        18 TermStarts { term: Term, starts: &'a [u8] as Rest },
     }
 
     /// The state of a blocking command: how long it has been blocked, whether it must stop blocking, and what it saved
@@ -147,6 +152,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::Snapshot { .. } => "Snapshot",
         Message::SnapshotAck { .. } => "SnapshotAck",
         Message::Declined { .. } => "Declined",
+        Message::TermStarts { .. } => "TermStarts",
         Message::Used(_) => "Used",
         Message::Limit { .. } => "Limit",
         Message::Subscriptions { .. } => "Subscriptions",
@@ -208,6 +214,7 @@ mod tests {
             Message::Used(b"hashes"),
             Message::Subscriptions { incarnation, number, is_whole: true, counts: b"counts" },
             Message::Limit { size: 4, policy: "allkeys-lru".parse().unwrap() },
+            Message::TermStarts { term, starts: b"starts" },
         ];
         net::assert_golden!("strong", Message, samples);
     }

@@ -253,6 +253,8 @@ pub struct Found {
     pub log_size: u64,
     /// How much previously durable data may have been lost.
     pub loss: Loss,
+    /// The first damage that this start has found.
+    pub damage: Option<String>,
     /// Whether the directory was created from a backup.
     pub restored: bool,
     /// Whether the directory has ever had a shard state, which its log may have lost since.
@@ -276,6 +278,7 @@ impl Found {
             checkpoint_size: 0,
             log_size: report.bytes,
             loss: report.loss,
+            damage: report.damage(),
             restored: report.restored,
             had_shards: report.format.is_some_and(log::Format::has_shards),
             disaster,

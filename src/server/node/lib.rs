@@ -22,6 +22,7 @@
 //! | the crate [`leaderless`] | databases 1 and 2, the tables of all databases, and the batches of the log |
 //! | the crate [`cluster`] | the members, the identity of the cluster, and whether this node votes |
 //! | `checkpoint` | the checkpoint in progress |
+//! | `damage` | the damage that was found in the files, and whether a checkpoint must replace them |
 //! | `dump` | the RDB file in progress, and when the next one is due |
 //! | `membership` | the pending requests to change the membership |
 //! | `failover` | an operator's pending request to transfer the leadership |
@@ -76,6 +77,7 @@ mod checkpoint;
 mod claims;
 mod client;
 mod commands;
+mod damage;
 mod driver;
 mod dump;
 mod failover;

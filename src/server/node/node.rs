@@ -7,6 +7,7 @@ use crate::{
     capacity::Capacity,
     checkpoint::Checkpoint,
     client::{Clients, Input},
+    damage::Damage,
     driver::target_of,
     dump::Dumps,
     failover::Failover,
@@ -62,6 +63,7 @@ pub struct Node {
     /// The format that the driver was last asked to save for the data directory.
     pub(crate) format: Option<log::Format>,
     pub(crate) checkpoint: Checkpoint,
+    pub(crate) damage: Damage,
     /// The buffer that holds the most recent part of a checkpoint.
     pub(crate) slice: Vec<u8>,
     /// Whether the disk had room for a part of a checkpoint when it was last asked.
@@ -119,6 +121,7 @@ impl Node {
             capacity: Capacity::default(),
             links: Links::default(),
             checkpoint: Checkpoint::new(now),
+            damage: Damage::default(),
             gc: GarbageCollector::default(),
             format: None,
             slice: Vec::new(),
@@ -462,14 +465,6 @@ impl Node {
     /// See [`Raft::confirm`].
     pub fn confirm_leadership(&mut self) -> raft::Round {
         self.strong.confirm_leadership()
-    }
-
-    /// Begins a checkpoint. Returns false if one is in progress, or if it seems not to fit and is not `forced`.
-    pub fn begin_checkpoint(&mut self, is_forced: bool) -> bool {
-        let was_idle = self.checkpoint.is_idle();
-        self.checkpoint.has_no_room &= !is_forced;
-        self.checkpoint.want();
-        was_idle && !self.checkpoint.is_idle()
     }
 
     /// Whether a checkpoint is in progress. Once a shutdown is overdue, one that waits for the log does not count.

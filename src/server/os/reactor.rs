@@ -49,7 +49,7 @@ use super::{
         archived::ArchiveGuard,
         early_clients::{EarlyClients, EarlyLinks},
         loading::Loading,
-        recovery::{self, DataOptions, NodeError, Recovered, Recovering},
+        recovery::{self, BlankNode, DataOptions, NodeError, Recovered, Recovering},
     },
     tls::TlsOptions,
     tokens::{LISTENERS, RESERVED, SIGNALS, WAKER},
@@ -158,8 +158,9 @@ impl Reactor {
         let watcher = Watcher::start(access.files(), &members, &stopper)?;
         let mut sockets = new_sockets(&poll, &members, &stopper, &access)?;
         let config = node_config(&members, links_max, timing, &access, options)?;
-        let (limits, mut node) = (config.limits, Node::new(config, now));
-        access.prepare(&mut node, now, clock::password_seed()?);
+        let (limits, password_seed) = (config.limits, clock::password_seed()?);
+        let renew = || access.new_node(config.clone(), now, password_seed);
+        let mut node = renew();
         let (loading, (startup_bytes, _)) = (Loading::begin(clock), memory::resident_bytes());
         let early_clients = EarlyClients {
             poll: &mut poll,
@@ -173,8 +174,9 @@ impl Reactor {
             access: &access,
             links: EarlyLinks::default(),
         };
+        let blank = BlankNode { node: &mut node, renew: &renew };
         let (disk, recovered) =
-            open_data(&mut node, (options, &members), early_clients, (clock, &stopper), report)?;
+            open_data(blank, (options, &members), early_clients, (clock, &stopper), report)?;
         options.archive.iter().for_each(|root| node.name_archive(&root.to_string_lossy()));
         sockets.set_members(node.members());
         let keepalive = Keepalive::start(clock, timing, &stopper)?;
@@ -310,7 +312,7 @@ impl Reactor {
         }
         self.update_archive(self.clock.now());
         self.dumps.into_iter().for_each(DumpThread::close);
-        self.disk.map_or(Ok(()), DiskThreads::close)?;
+        self.disk.map_or(Ok(()), |disk| disk.close(self.node.has_damaged_files()))?;
         if let Some(why) = self.node.failure_of_last_dump() {
             return Err(NodeError::Dump(why.to_owned()));
         }
@@ -323,7 +325,7 @@ impl Reactor {
     }
 
     fn has_ended(&self) -> bool {
-        let is_delayed = || self.disk.as_ref().is_some_and(|disk| disk.delays_stop(&self.node));
+        let is_delayed = || self.node.has_damaged_files() && self.node.writes_checkpoint();
         match self.phase {
             _ if self.stopper.is_killed() => true,
             Phase::Draining => self.node.is_drained() && !is_delayed(),
@@ -659,7 +661,7 @@ impl Reactor {
             self.phase = Phase::Draining;
             // Close the listeners, so that new clients are refused at once and can try another node.
             self.listeners = None;
-            self.disk.iter_mut().for_each(|disk| disk.check_files(&mut self.node));
+            self.disk.iter().for_each(|disk| disk.check_files(&mut self.node, now));
             self.node.handle_shutdown(now);
         }
     }
@@ -702,7 +704,7 @@ fn new_sockets(
 
 /// Recovers the node while `clients` are told to wait, and then hands them over.
 fn open_data(
-    node: &mut Node,
+    BlankNode { node, renew }: BlankNode<'_>,
     (options, members): (&DataOptions, &Members),
     clients: EarlyClients<'_>,
     (clock, stopper): (Clock, &Stopper),
@@ -714,7 +716,8 @@ fn open_data(
     }
     let recover = || {
         let mut on_progress = loading.track_progress(report);
-        recovery::open(options, members, now, node, &loading.waiting, &mut on_progress)
+        let blank = BlankNode { node, renew };
+        recovery::open(options, members, now, blank, &loading.waiting, &mut on_progress)
     };
     let (opened, early) = clients.serve_while(stopper, recover)?;
     let opened = opened?;

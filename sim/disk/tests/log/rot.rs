@@ -1,7 +1,7 @@
 //! Tests bit rot in files that were synced long ago, and what a repair can save. Replay must never return a wrong
 //! entry, or cut the log below a mark (the highest frame that a later frame records as synced).
 
-use log::{Fault, Mode, OpenError, Seq, recovered};
+use log::{Fault, Finding, Mode, OpenError, Scrubber, Seq, recovered};
 use quorate_disk::{Fate, InjectedFault, MemoryDisk, verify};
 
 use super::{
@@ -260,4 +260,52 @@ fn damage_as_tail() {
     use base::probe::{Mutant, plant};
     plant(Some(Mutant::DamageAsTail));
     no_flipped_byte_is_replayed();
+}
+
+/// Makes a pass in small steps, and returns its finding.
+fn scrub(disk: &mut MemoryDisk, written: Seq) -> Option<Finding> {
+    let mut scrubber = Scrubber::default();
+    for _ in 0..1000 {
+        let scrubbed = scrubber.step(disk, written, 500).expect("healthy");
+        if !scrubber.is_under_way() {
+            return scrubbed.finding;
+        }
+    }
+    panic!("the pass does not end");
+}
+
+/// Unlike a start, a pass also finds damage above all marks.
+#[test]
+fn a_pass_finds_every_flipped_bit_and_every_shortened_file() {
+    for script in 0..SCRIPTS.len() {
+        let (_, mut disk) = played(script);
+        let written = verify(&mut disk, &mut |_| {}).expect("healthy").last;
+        assert_eq!(scrub(&mut disk, written), None);
+        for (name, bytes) in files(&disk).into_iter().filter(|(name, _)| name != "identity") {
+            for at in 0..bytes.len() {
+                let mut rotten = bytes.clone();
+                rotten[at] ^= 1 << (at % 8);
+                for damaged in [&rotten[..], &bytes[..at]] {
+                    let mut disk = disk.clone();
+                    disk.put(&name, damaged);
+                    let file = scrub(&mut disk, written).map(|finding| finding.file);
+                    assert_eq!(file.as_ref(), Some(&name), "script {script}, byte {at}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn the_files_of_three_repairs_are_kept() {
+    let (_, mut disk) = played(1);
+    disk.put("notes.damaged-1", b"not ours");
+    for time in 8..13 {
+        disk.put("identity", b"damaged");
+        replay(&mut disk, &Mode::Repair { suffix: time.to_string() }).expect("a repair");
+    }
+    let mut aside = Vec::from_iter(files(&disk).into_iter().map(|(name, _)| name));
+    aside.retain(|name| name.contains("damaged"));
+    let kept = [10, 11, 12].map(|time| format!("identity.damaged-{time}"));
+    assert_eq!(aside, [&kept[..], &["notes.damaged-1".to_owned()]].concat());
 }

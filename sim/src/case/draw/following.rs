@@ -143,7 +143,7 @@ fn draw_aimed_faults(chance: &mut Chance, config: &Config, following: &Following
     // These rarely take effect among other faults, because they need an intact cluster.
     let node = chance.below(config.nodes as u64) as usize;
     let damages = [
-        FaultKind::BitRot { node },
+        FaultKind::BitRot { node, is_scrubbed: node.is_multiple_of(2) },
         FaultKind::Misdirected { node, twin: false },
         FaultKind::Wipe { node },
     ];

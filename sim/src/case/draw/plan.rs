@@ -204,7 +204,7 @@ impl Plan {
         let a = a as usize;
         let for_ms = duration_ms(seed, &mut chance, config);
         let kind = match chance.pick(classes) {
-            FaultClass::BitRot => FaultKind::BitRot { node: a },
+            FaultClass::BitRot => FaultKind::BitRot { node: a, is_scrubbed: number % 2 == 1 },
             FaultClass::Blackout => FaultKind::Blackout,
             FaultClass::BrokenLinks => FaultKind::BrokenLinks { node: a },
             FaultClass::ClientPause => {

@@ -387,7 +387,7 @@ impl Drawing<'_> {
     fn kind(&mut self, class: FaultClass, node: usize, other: usize) -> FaultKind {
         let chance = &mut self.chance;
         match class {
-            FaultClass::BitRot => FaultKind::BitRot { node },
+            FaultClass::BitRot => FaultKind::BitRot { node, is_scrubbed: other.is_multiple_of(2) },
             FaultClass::Blackout => FaultKind::Blackout,
             FaultClass::BrokenLinks => FaultKind::BrokenLinks { node },
             FaultClass::Busy => FaultKind::Busy { node },
@@ -454,7 +454,9 @@ impl Drawing<'_> {
         };
         match fault.kind {
             // Only a start reads the damaged or unreadable files.
-            FaultKind::BitRot { node } | FaultKind::Unreadable { node } => vec![kill_later(node)],
+            FaultKind::BitRot { node, .. } | FaultKind::Unreadable { node } => {
+                vec![kill_later(node)]
+            }
             // An outage of the whole shard, or of all its members but one.
             FaultKind::Kill { node }
                 if self.shards.severity == Severity::Severe && chance.percent(40) =>

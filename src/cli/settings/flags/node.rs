@@ -95,9 +95,10 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "DURATION", default_value_t = 0, value_parser = read_lease)]
     read_lease: u64,
 
-    /// Set damaged files aside, and recover their data from the peers
+    /// Start a single node although its files are damaged
     ///
-    /// The node starts with the data that are intact.
+    /// The node sets them aside, and keeps the data that are intact. A member of a cluster does that by itself, and
+    /// recovers the rest from its peers.
     #[arg(long, help_heading = FOR_ONE_START)]
     repair: bool,
 

@@ -32,4 +32,5 @@ pub enum NoteKind {
     LargeLoss = 45,
     Standby = 46,
     IndexDrop = 47,
+    TermStarts = 48,
 }

@@ -34,7 +34,7 @@ use data::{
     tx::{Replies, Route, Timing},
 };
 use net::LinkId;
-use raft::{DataLoss, Fitness, Index, Term, Unfit};
+use raft::{Comparison, Fitness, Index, Term, TermStarts, Unfit};
 use std::sync::Arc;
 
 const MALFORMED: &str = "a message about the strong databases can't be read";
@@ -66,10 +66,16 @@ impl Engine {
     pub fn handle_connected(&mut self, member: NodeId) {
         self.connected.add(member);
         self.log.raft.on_connected(member);
+        self.term_starts.on_connected(member);
         self.subscriptions.on_connected(member);
         if self.log.raft.leader() == Some(member) {
             self.sessions.forward_again(member, &self.log, &mut self.post);
         }
+    }
+
+    /// Sets the members that speak [`crate::COMPARES_TERMS`].
+    pub const fn set_comparing_members(&mut self, members: Votes) {
+        self.term_starts.comparing = members;
     }
 
     pub fn handle_disconnected(&mut self, member: NodeId) {
@@ -288,6 +294,12 @@ impl Engine {
                 .log
                 .propose_configuration(&Configuration::decode(configuration).ok_or(MALFORMED)?),
             Message::Transfer { term, to } => self.begin_failover(now, term, to),
+            Message::TermStarts { term, starts } => {
+                let starts = TermStarts::decode(starts).ok_or(MALFORMED)?;
+                if self.log.raft.compare_terms(term, &starts) == Comparison::Diverged {
+                    self.log.on_diverged(turn, term);
+                }
+            }
             Message::Limit { size, policy } => return Ok(Notification::Limit(size, policy)),
             Message::Used(keys) => return Ok(Notification::Used(keys.to_vec())),
             Message::Subscriptions { incarnation, number, is_whole, counts } => {
@@ -317,15 +329,7 @@ impl Engine {
         let message = raft::Message::decode(bytes).ok_or(MALFORMED)?;
         let had_leader = self.log.raft.leader().is_some();
         match self.log.raft.handle(turn.now.mono, from, message, turn.rng) {
-            // A disaster recovery start has continued without entries that are committed here. This node is recovering,
-            // so nobody relies on those entries.
-            Err(Unfit::CONTRADICTION) if self.log.raft.promise().data_loss != DataLoss::None => {
-                tracing::warn!(
-                    "the cluster has gone on from a log that lacks writes which this node has; it takes the leader's \
-                    copy"
-                );
-                self.log.discard_tables();
-            }
+            Err(Unfit::CONTRADICTION) => self.log.on_diverged(turn, self.log.raft.term()),
             outcome => outcome.map_err(|unfit| unfit.0)?,
         }
         if !had_leader && self.log.raft.leader() == Some(from) {

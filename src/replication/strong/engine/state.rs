@@ -15,6 +15,7 @@ use crate::{
         log_reader::{LogRead, LogReader},
         raft_log::RaftLog,
         snapshots::{Content, SnapshotSends},
+        term_starts::TermStartSends,
     },
     shard::state::Shard,
     standbys::{
@@ -54,6 +55,7 @@ pub struct Engine {
     pub(super) disk: Disk,
     pub(super) log_reader: LogReader,
     pub(super) snapshots: SnapshotSends,
+    pub(super) term_starts: TermStartSends,
     /// The leader and the number of a snapshot that was offered during a checkpoint.
     pub(super) postponed_refusal: Option<(NodeId, u64)>,
     pub(super) progress: ProgressSignal,
@@ -116,6 +118,7 @@ impl Engine {
             disk: Disk::default(),
             log_reader: LogReader::default(),
             snapshots: SnapshotSends::default(),
+            term_starts: TermStartSends::default(),
             postponed_refusal: None,
             progress: ProgressSignal::default(),
             sessions: Sessions::new(timing.request),
@@ -423,6 +426,7 @@ impl Engine {
             self.post.send(leader, &Message::Declined { number });
             self.postponed_refusal = None;
         }
+        self.term_starts.maybe_send(&self.log.raft, self.connected, &mut self.post);
         while let Some((to, message)) = self.log.raft.poll_message() {
             self.count_sent(&message);
             self.post.send_encoded(to, message.body.is_answer(), |out| {

@@ -13,6 +13,7 @@
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`crate::digests`]
 //!   time    Unix milliseconds u64: when the entry ran. It is the last note of each entry
 //!   standby whether one is registered from here on, u8: see [`crate::standbys`]
+//!   term starts  only in a snapshot: see [`raft::TermStarts`]
 //!   message, listening  see [`data::messages`]
 //!   flush   who has sent it: see [`data::audit`]
 //!   subscriptions  member u16, incarnation u64, number u64: see [`crate::pubsub::subscriptions`]
@@ -42,6 +43,7 @@ const SUBSCRIPTIONS: u8 = NoteKind::Subscriptions as u8;
 const FAILED: u8 = NoteKind::Failed as u8;
 const SERVED: u8 = NoteKind::Served as u8;
 const STANDBY: u8 = NoteKind::Standby as u8;
+const TERM_STARTS: u8 = NoteKind::TermStarts as u8;
 const TIMING: u8 = NoteKind::Timing as u8;
 const TIME: u8 = NoteKind::Time as u8;
 
@@ -57,6 +59,7 @@ pub(crate) enum Note<'a> {
     Reply(&'a [u8]),
     Served,
     Standby { is_registered: bool },
+    TermStarts(&'a [u8]),
     Timing(&'a [u8]),
     Time { ms: u64 },
 }
@@ -100,6 +103,7 @@ impl<'a> Note<'a> {
                 Change::encode_note(SUBSCRIPTIONS, &[&bytes], changes);
             }
             Self::Reply(reply) => Change::encode_note(REPLY, &[reply], changes),
+            Self::TermStarts(starts) => Change::encode_note(TERM_STARTS, &[starts], changes),
             Self::Timing(times) => Change::encode_note(TIMING, &[times], changes),
             Self::Reads(1) => Change::encode_note(READS, &[], changes),
             Self::Reads(count) => Change::encode_note(READS, &[&count.to_le_bytes()], changes),
@@ -129,6 +133,7 @@ impl<'a> Note<'a> {
             },
             REPLY => Self::Reply(fields.rest()?),
             READS => Self::Reads(fields.u32().unwrap_or(1)),
+            TERM_STARTS => Self::TermStarts(fields.rest()?),
             TIMING => Self::Timing(fields.rest()?),
             SERVED => Self::Served,
             STANDBY => Self::Standby { is_registered: fields.flag()? },

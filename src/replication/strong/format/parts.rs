@@ -14,7 +14,7 @@
 //! The log contains Raft records and `numbers`. A checkpoint contains a snapshot, from `begin` to `end`, followed by
 //! the term and vote (the promise) and the entries after the snapshot. A follower that is far behind is sent a snapshot
 //! in the same parts. If the time of the snapshot's last entry is known, the first `keys` part has only a note with
-//! that time, followed by another if a standby is registered.
+//! that time, followed by another if a standby is registered, and by one with the starts of the terms.
 //!
 //! The snapshot in a backup starts with `backup` instead. In a restored directory that snapshot takes effect only if
 //! `adopted` follows before any Raft record, because the node may instead be replacing a lost disk in a running
@@ -30,7 +30,7 @@ use base::record::{
     fields::{Body, Fields},
 };
 use data::store::strong::{Change, Tables};
-use raft::{Index, Position, Record, Snapshot, Term};
+use raft::{Index, Position, Record, Snapshot, Term, TermStarts};
 
 const RAFT: u8 = 1;
 const BEGIN: u8 = 2;
@@ -69,6 +69,16 @@ pub(crate) struct Head {
     pub(crate) time_ms: Option<u64>,
     /// Whether a standby is registered. It is stored beside the time.
     pub(crate) has_standby: bool,
+    /// These are stored beside the time too.
+    pub(crate) term_starts: TermStarts,
+}
+
+impl Head {
+    /// Returns a header without what is stored beside the time.
+    pub(crate) fn new(version: Version, import: Import, snapshot: Snapshot) -> Self {
+        let term_starts = TermStarts::default();
+        Self { version, import, snapshot, time_ms: None, has_standby: false, term_starts }
+    }
 }
 
 impl<'a> Part<'a> {
@@ -107,6 +117,14 @@ impl<'a> Part<'a> {
         Note::decode(note) == Some(Note::Standby { is_registered: true })
     }
 
+    /// Returns the starts of the terms, if this is the part that has them.
+    pub(crate) fn term_starts(&self) -> Option<TermStarts> {
+        let (Self::Keys(changes), Some(_)) = (self, self.time_ms()) else { return None };
+        let Change::Note(note) = Change::all(changes).last()?? else { return None };
+        let Note::TermStarts(starts) = Note::decode(note)? else { return None };
+        TermStarts::decode(starts)
+    }
+
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let mut fields = Fields::of(bytes);
         let part = match fields.u8()? {
@@ -116,7 +134,7 @@ impl<'a> Part<'a> {
                 let Record::Snapshot(snapshot) = Record::decode(fields.rest()?)? else {
                     return None;
                 };
-                Self::Begin(Head { version, import, snapshot, time_ms: None, has_standby: false })
+                Self::Begin(Head::new(version, import, snapshot))
             }
             ADOPTED => Self::Adopted,
             BACKUP => Self::Backup(fields.version()?),
@@ -142,9 +160,8 @@ pub(crate) fn position_of_backup(version: Version) -> Position {
 pub(crate) struct SnapshotWriter {
     /// The first part, until it is written.
     first: Vec<u8>,
-    /// The time for the second part, until it is written.
-    time_ms: Option<u64>,
-    has_standby: bool,
+    /// The notes of the second part, until they are written.
+    notes: Vec<u8>,
     slices: Slices,
     parts: u64,
     is_done: bool,
@@ -152,15 +169,24 @@ pub(crate) struct SnapshotWriter {
 
 impl SnapshotWriter {
     pub(crate) fn new(head: Head, slices: Slices) -> Self {
-        let (mut first, time_ms, has_standby) = (Vec::new(), head.time_ms, head.has_standby);
+        let (mut first, mut notes) = (Vec::new(), Vec::new());
+        if let Some(ms) = head.time_ms {
+            Note::Time { ms }.encode(&mut notes);
+            if head.has_standby {
+                Note::Standby { is_registered: true }.encode(&mut notes);
+            }
+            let mut starts = Vec::new();
+            head.term_starts.encode(&mut starts);
+            Note::TermStarts(&starts).encode(&mut notes);
+        }
         Part::encode_begin(head, &mut first);
-        Self { first, time_ms, has_standby, slices, parts: 0, is_done: false }
+        Self { first, notes, slices, parts: 0, is_done: false }
     }
 
     pub(crate) fn for_backup(version: Version, slices: Slices) -> Self {
         let mut first = Vec::new();
         Part::encode_backup(version, &mut first);
-        Self { first, time_ms: None, has_standby: false, slices, parts: 0, is_done: false }
+        Self { first, notes: Vec::new(), slices, parts: 0, is_done: false }
     }
 
     pub(crate) const fn is_done(&self) -> bool {
@@ -171,13 +197,10 @@ impl SnapshotWriter {
     pub(crate) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
         if !self.first.is_empty() {
             out.append(&mut self.first);
-        } else if let Some(ms) = self.time_ms.take() {
+        } else if !self.notes.is_empty() {
             out.push(KEYS);
             self.parts += 1;
-            Note::Time { ms }.encode(out);
-            if self.has_standby {
-                Note::Standby { is_registered: true }.encode(out);
-            }
+            out.append(&mut self.notes);
         } else if !self.slices.is_done() {
             out.push(match self.slices.next_kind() {
                 SliceKind::Changes => KEYS,
@@ -219,6 +242,9 @@ impl SnapshotReader {
         self.parts += u64::from(is_read);
         self.head.time_ms = self.head.time_ms.or_else(|| part.time_ms());
         self.head.has_standby |= part.has_standby();
+        if let Some(starts) = part.term_starts() {
+            self.head.term_starts = starts;
+        }
         is_read
     }
 

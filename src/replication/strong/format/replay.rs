@@ -593,7 +593,7 @@ mod tests {
         assert_eq!(read.take(&[99]), Err(MalformedPart::UNREADABLE));
         read.append(at(0, 0), 1, vec![99]);
         assert!(read.log(&Record::Commit(at(1, 1))).is_err());
-        let entry = Entry { term: Term(1), payload: Payload::Empty };
+        let entry = Entry { term: Term(1), payload: Payload::Start(raft::TermId::UNKNOWN) };
         assert!(read.log(&Record::Entry { previous: at(1, u64::MAX), entry }).is_err());
     }
 }

@@ -59,6 +59,8 @@ impl Disk {
         if let Some(time_ms) = part.as_ref().and_then(Part::time_ms) {
             log.applied.time_ms = Some(time_ms);
             log.applied.has_standby = part.as_ref().is_some_and(Part::has_standby);
+            log.raft
+                .restore_term_starts(part.as_ref().and_then(Part::term_starts).unwrap_or_default());
         }
         match (part, &mut log.content) {
             (Some(Part::Raft(record)), _) => {
@@ -73,14 +75,7 @@ impl Disk {
             (Some(Part::Adopted), _) => self.restore_backup(log, tables),
             (Some(Part::Backup(version)), _) => {
                 let snapshot = snapshot_at(Position::default(), log);
-                let head = Head {
-                    version,
-                    import: Import::default(),
-                    snapshot,
-                    time_ms: None,
-                    has_standby: false,
-                };
-                begin_loading(head, log, tables);
+                begin_loading(Head::new(version, Import::default(), snapshot), log, tables);
                 self.backup = Some(version);
             }
             (Some(Part::Begin(head)), _) => begin_loading(head, log, tables),
@@ -260,6 +255,7 @@ impl Disk {
             log.applied.time_ms = head.time_ms;
             log.applied.has_standby = head.has_standby;
             log.raft.install(head.snapshot.clone());
+            log.raft.restore_term_starts(head.term_starts.clone());
             log.raft.set_fitness(Fitness::Fit);
             log.content = Content::Whole;
         }

@@ -7,11 +7,13 @@
 //! | `disk` | the replay at startup, log writes and checkpoints |
 //! | `log_reader` | the search for entries on disk, for followers that are far behind |
 //! | `snapshots` | snapshots for followers that are still further behind |
+//! | `term_starts` | which followers have got the list by which they compare their logs with the leader's |
 
 mod applied;
 pub(crate) mod disk;
 pub(crate) mod log_reader;
 pub(crate) mod raft_log;
 pub(crate) mod snapshots;
+pub(crate) mod term_starts;
 
 pub use applied::changes_between;

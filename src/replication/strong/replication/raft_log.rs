@@ -248,6 +248,19 @@ impl RaftLog {
         });
     }
 
+    /// Handles a leader of `term` that lacks entries which may be committed here (L20).
+    pub(crate) fn on_diverged(&mut self, turn: &mut Turn<'_>, term: Term) {
+        if self.raft.promise().data_loss == DataLoss::None {
+            self.raft.set_diverged(turn.now.mono, term, turn.rng);
+        } else if self.is_whole() {
+            // Nobody relies on the entries of a recovering member. A disaster recovery start may have left them out.
+            tracing::warn!(
+                "the cluster has gone on from a log that lacks writes which this node has; it takes the leader's copy"
+            );
+            self.discard_tables();
+        }
+    }
+
     /// Declares the tables unusable. This node can't lead until it has loaded a snapshot.
     pub(crate) fn discard_tables(&mut self) {
         self.content = Content::Missing;
@@ -323,6 +336,7 @@ impl RaftLog {
             snapshot,
             time_ms,
             has_standby: self.has_standby(),
+            term_starts: self.raft.term_starts(self.committed().index),
         };
         let id = self.with_committed(tables, Tables::begin_snapshot);
         SnapshotWriter::new(head, self.slices_of(id, tables))

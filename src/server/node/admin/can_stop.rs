@@ -10,6 +10,11 @@ use base::members::Votes;
 /// Returns why this node must not be stopped now, or `None` if the other members have a healthy majority that can
 /// reach each other.
 pub(super) fn objection_to_stop(node: &Node) -> Option<String> {
+    if node.damage.needs_repair() {
+        return Some(
+            "files of this node are damaged, and no checkpoint has replaced them".to_owned(),
+        );
+    }
     let is_fit = |peer: &&Peer| weakness(node, peer).is_none();
     let fit = Vec::from_iter(node.peers.iter().filter(is_fit));
     let reaches = |from: &Peer, to: &Peer| {
@@ -40,6 +45,8 @@ pub(super) fn objection_to_stop(node: &Node) -> Option<String> {
 fn weakness(node: &Node, peer: &Peer) -> Option<&'static str> {
     let Some(health) = peer.health.received else { return Some("is unreachable") };
     match health.condition {
+        Condition::Damaged => Some("has damaged files"),
+        Condition::Diverged => Some("has a diverged log"),
         Condition::DiskFull => Some("has a full disk"),
         Condition::DiskStalled => Some("has a stalled disk"),
         Condition::Stopping => Some("is stopping"),

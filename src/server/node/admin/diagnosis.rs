@@ -24,8 +24,7 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     }
     let fenced = node.fence_reason().map(|text| (Kind::Displaced, text.to_owned()));
     let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
-    let diverged = node.monitoring.observer.reach.divergence(node.strong.applied());
-    let stuck = stuck.or_else(|| diverged.map(|text| (Kind::Stuck, text.to_owned())));
+    let stuck = divergence(node).or(stuck);
     let clock = node.replica.wall_clock.is_wrong().then(|| {
         let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
         (Kind::ClockWrong, format!("{}; {until}", node.replica.wall_clock.error()))
@@ -46,6 +45,8 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
         behind,
         indexes::building_problem(node),
         digest_problem(node),
+        peer_divergence(node),
+        damage_problem(node, now),
         node.clients.accounts.file_problem.clone().map(|text| (Kind::FileRefused, text)),
     ];
     let all = all.into_iter().flatten().chain(shard_problems(node, now));
@@ -72,8 +73,8 @@ pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
     problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
 }
 
-/// Returns the problems to log: resource shortages, a missing or busy leader and problems of shards. The other
-/// problems are logged where they are found.
+/// Returns the problems to log: resource shortages, a missing or busy leader, diverged logs and problems of shards. The
+/// other problems are logged where they are found.
 pub(crate) fn problems_to_log(
     node: &Node,
     now: Now,
@@ -82,6 +83,8 @@ pub(crate) fn problems_to_log(
     shortages(node, now)
         .chain(leader.map(|text| (Kind::NoLeader, text)))
         .chain(busy_problem(node, now))
+        .chain(divergence(node))
+        .chain(peer_divergence(node))
         .chain(shard_problems(node, now))
 }
 
@@ -96,6 +99,29 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
         .flatten()
+}
+
+fn damage_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
+    Some((Kind::DataDamaged, node.damage.problem(now.mono, node.cluster.is_waiting())?))
+}
+
+fn divergence(node: &Node) -> Option<(Kind, String)> {
+    node.raft().has_diverged().then(|| (Kind::Stuck, describe_divergence("this node")))
+}
+
+fn peer_divergence(node: &Node) -> Option<(Kind, String)> {
+    let names = names_of(node, |peer| peer.health.has_diverged());
+    (!names.is_empty()).then(|| (Kind::MemberDiverged, describe_divergence(&names)))
+}
+
+/// `holders` are the members with the writes that the leader has lost.
+fn describe_divergence(holders: &str) -> String {
+    format!(
+        "the logs have diverged: a leader lacks writes that are committed at {holders}, as after a member has voted \
+         with an older copy of its directory. Both sides may have acknowledged writes. Stop all members, choose the \
+         directory to continue from, move the others aside and keep them, then start all members, the chosen one with \
+         --cold-start; see docs/operate/failures.md#diverged-logs"
+    )
 }
 
 fn acl_file_problem(node: &Node, now: Now) -> Option<(Kind, String)> {

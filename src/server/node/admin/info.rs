@@ -250,6 +250,7 @@ fn persistence(node: &Node, _: Asker<'_>, text: &mut String) {
     line(text, format_args!("log_written_bytes:{}", group_commit.logged()));
     line(text, format_args!("checkpoint_percent:{percent}"));
     line(text, format_args!("checkpoint_bytes:{}", checkpoint.last_size()));
+    line(text, format_args!("damage_found:{}", node.damage.count()));
     if let Some((free, total)) = space.bytes {
         line(text, format_args!("disk_free_bytes:{free}"));
         line(text, format_args!("disk_total_bytes:{total}"));

@@ -231,6 +231,8 @@ fn storage_metrics(node: &Node, out: &mut Metrics) {
         .is(checkpoint.log_size(logged));
     out.begin("checkpoint_size_bytes", "The last checkpoint.").is(checkpoint.last_size());
     out.begin("checkpoints_total", "Completed checkpoints.").is(checkpoint.completed());
+    out.begin("damage_found_total", "Damage in the files, including that found at the start.")
+        .is(node.damage.count());
     out.begin("disk_free_bytes", "Free space on the disk of the data directory.").maybe(free);
     out.begin("disk_size_bytes", "The size of that disk.").maybe(total);
     out.begin("history_start_time_seconds", "The oldest moment that can be recovered.")

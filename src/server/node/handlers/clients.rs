@@ -231,6 +231,7 @@ impl Node {
     pub fn handle_not_saved(&mut self, now: Now) {
         self.capacity.disk.on_not_saved(now);
         self.checkpoint.on_failed();
+        self.damage.on_checkpoint_ended(false);
         self.strong.end_checkpoint(&mut self.tables, false);
     }
 

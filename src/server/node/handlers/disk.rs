@@ -15,7 +15,7 @@ use base::{
 };
 use cluster::Startup;
 use data::store::strong::Standing;
-use log::{Batch, Chunk, DiskError, Entry, Format, Loss};
+use log::{Batch, Chunk, DiskError, Entry, Format, Loss, Seq};
 use raft::DataLoss;
 
 const MAY_HAVE_LOST_SHARD_STATE: &str = "this node is the only member of a shard and has lost a part of its log, \
@@ -113,6 +113,11 @@ impl Node {
         }
         self.gc.on_links_changed(now, &self.setup.timing);
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
+        if let Some(description) = &found.damage {
+            let loss =
+                if self.members.len() == 1 { "; acknowledged writes may be lost" } else { "" };
+            self.damage.on_found(now.mono, &format!("{description}{loss}"));
+        }
         self.clients.accounts.on_recovered(&found, self.cluster.has_logged_bootstrap());
         self.monitoring.observer.is_catching_up =
             self.cluster.is_bootstrapped() && self.members.len() > 1;
@@ -149,7 +154,27 @@ impl Node {
         self.checkpoint.on_saved(now);
         self.strong.end_checkpoint(&mut self.tables, true);
         tracing::info!(bytes = self.checkpoint.last_size(), "checkpoint complete");
+        self.damage.on_checkpoint_ended(true);
         self.release(now);
+    }
+
+    /// Reports that files which a start would need are damaged or deleted. A checkpoint then replaces them.
+    pub fn handle_damage(&mut self, now: Now, description: &str) {
+        tracing::warn!(problem = "data_damaged", "damage: {description}; a checkpoint replaces it");
+        self.damage.on_found(now.mono, description);
+        self.damage.want_repair(&mut self.checkpoint);
+    }
+
+    /// Whether damage was reported, and no checkpoint has replaced it yet.
+    #[must_use]
+    pub fn has_damaged_files(&self) -> bool {
+        self.damage.needs_repair()
+    }
+
+    /// Returns the last frame that the log is known to have.
+    #[must_use]
+    pub const fn last_written(&self) -> Seq {
+        self.group_commit.position()
     }
 
     /// Returns the next part of the log to read from disk for a follower. No further read is returned until
@@ -196,6 +221,7 @@ impl Node {
         if self.checkpoint.is_due(logged, self.setup.limits.checkpoint_log_min) {
             self.checkpoint.want();
         }
+        self.damage.maybe_begin_repair(&mut self.checkpoint);
         let wanted = self.checkpoint.log_room(logged);
         let is_held = wanted == 0 && self.has_batch_that_can_wait();
         self.checkpoint.set_holds_log(is_held);

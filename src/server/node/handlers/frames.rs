@@ -24,7 +24,6 @@ use cluster::{NotVoting, Report};
 use data::store::{Databases, Store, strong::StrongDb};
 use leaderless::{PeerError, Refused, Replica, Stream};
 use net::Side;
-use raft::Unfit;
 use strong::Notification;
 
 impl Node {
@@ -74,9 +73,6 @@ impl Node {
         let member = self.links.peer(link).map(|open| open.side().member());
         let who = member.flatten().map_or("a stranger", |id| self.members.name(id));
         tracing::warn!(from = who, "node connection closed: {reason}");
-        if reason == Hangup::Strong(Unfit::CONTRADICTION.0) && self.cluster.votes() {
-            self.monitoring.observer.reach.on_diverged(who, self.strong.applied());
-        }
         if member == Some(None) { self.links.turn_away(link) } else { self.close(now, link) }
     }
 

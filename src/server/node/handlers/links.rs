@@ -8,7 +8,7 @@ use crate::{
     capacity::disk::Fullness,
     peers::{
         hangup::Hangup,
-        health::{Condition, Health},
+        health::{Condition, Health, REPORTS_DAMAGE},
         links::Due,
     },
 };
@@ -229,6 +229,7 @@ impl Node {
             match rollback {
                 Rollback::Clone(evidence) => self.fence_clone(now, &evidence),
                 Rollback::Loss => {
+                    self.damage.on_found(now.mono, "it is older than a peer remembers");
                     self.stop_voting(now, NotVoting::Damaged);
                     self.fetch_lost_data(now, false);
                 }
@@ -374,7 +375,7 @@ impl Node {
                 peer.say(&Frame::Report { epoch, shown: is_synced, bytes });
             }
         }
-        let health = self.health();
+        let health = self.health(from);
         if let Some(peer) = self.peers.get_mut(from)
             && std::mem::replace(&mut peer.health.sent, health) != health
         {
@@ -387,7 +388,7 @@ impl Node {
     /// Sends a sign of life to a dialer whose pings are queued behind other data, so that it keeps the link open. A
     /// pong can't serve, because the dialer compares clocks by the time of the ping.
     pub(crate) fn on_overdue_ping(&mut self, link: LinkId, from: NodeId) {
-        let health = self.health();
+        let health = self.health(from);
         if let Some(peer) = self.peers.get_mut(from) {
             peer.health.sent = health;
             self.links.send(link, &health.frame());
@@ -426,7 +427,8 @@ impl Node {
         self.capacity.stalls.look(now.mono, batch, raft.leader_commit(), raft.durable());
     }
 
-    fn health(&self) -> Health {
+    /// Returns the report for the member `to`.
+    fn health(&self, to: NodeId) -> Health {
         let is_behind = self.monitoring.observer.is_catching_up
             || self.rebuilds_indexes()
             || self.capacity.stalls.is_behind()
@@ -437,7 +439,11 @@ impl Node {
             Condition::DiskFull
         } else if self.capacity.stalls.is_stalled() {
             Condition::DiskStalled
-        } else if is_behind {
+        } else if self.raft().has_diverged() && self.cluster.shares_protocol(to, REPORTS_DAMAGE) {
+            Condition::Diverged
+        } else if self.damage.needs_repair() && self.cluster.shares_protocol(to, REPORTS_DAMAGE) {
+            Condition::Damaged
+        } else if is_behind || self.damage.needs_repair() || self.raft().has_diverged() {
             Condition::CatchingUp
         } else {
             Condition::Healthy

@@ -14,6 +14,7 @@ use leaderless::Stream;
 use log::{Batch, Entry, Seq};
 use net::wire::Frame;
 use raft::DataLoss;
+use strong::COMPARES_TERMS;
 
 /// The cluster's inputs and outputs.
 impl Node {
@@ -31,6 +32,8 @@ impl Node {
             peer.voted = known.is_some_and(cluster::Peer::voted_at_hello);
             peer.is_outdated = self.cluster.is_outdated(peer.id);
         }
+        let compares_terms = |id: &NodeId| self.cluster.shares_protocol(*id, COMPARES_TERMS);
+        self.strong.set_comparing_members(self.members.peers().filter(compares_terms).collect());
         self.replica.set_known_losses(self.cluster.known_losses());
         while let Some(output) = self.cluster.poll_output() {
             self.on_cluster_output(now, output);

@@ -42,11 +42,13 @@ pub(crate) enum Kind {
     Fenced,
     FormerSourceUnfenced,
     FormerSourceFenced,
+    DataDamaged,
+    MemberDiverged,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 35] = [
+    pub(crate) const NAMES: [&str; 37] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -82,6 +84,8 @@ impl Kind {
         "fenced",
         "former_source_unfenced",
         "former_source_fenced",
+        "data_damaged",
+        "member_diverged",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -94,6 +98,8 @@ impl Kind {
             Self::NoMajority | Self::MemberDown => None,
             Self::Stuck => Some("stuck"),
             Self::Displaced => Some("displaced"),
+            Self::DataDamaged => Some("damage"),
+            Self::MemberDiverged => Some("diverged"),
             Self::CatchingUp | Self::KeysDiffer => Some("copy"),
             Self::NoLeader => Some("outage"),
             Self::DatabasesDiffer | Self::DatabaseRefusals => Some("databases"),

@@ -4,7 +4,10 @@
 //! report is healthy and reaches all others.
 
 use crate::wire::Frame;
-use base::{members::Votes, time::Instant};
+use base::{members::Votes, protocol::Protocol, time::Instant};
+
+/// The first protocol that has [`Condition::Damaged`] and [`Condition::Diverged`].
+pub(crate) const REPORTS_DAMAGE: Protocol = Protocol(21);
 
 /// A member's ability to store writes. The discriminants are part of the peer protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -15,6 +18,10 @@ pub(crate) enum Condition {
     DiskStalled = 2,
     DiskFull = 3,
     Stopping = 4,
+    /// A restart of the member would find damaged files.
+    Damaged = 5,
+    /// The member has committed entries that a leader lacks, and takes no part in Raft.
+    Diverged = 6,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -36,8 +43,8 @@ pub(crate) struct HealthReports {
 
 impl Health {
     pub(crate) fn decode(condition: u8, unreached: u64) -> Option<Self> {
-        use Condition::{CatchingUp, DiskFull, DiskStalled, Healthy, Stopping};
-        let all = [Healthy, CatchingUp, DiskStalled, DiskFull, Stopping];
+        use Condition::{CatchingUp, Damaged, DiskFull, DiskStalled, Diverged, Healthy, Stopping};
+        let all = [Healthy, CatchingUp, DiskStalled, DiskFull, Stopping, Damaged, Diverged];
         let condition = all.into_iter().find(|known| *known as u8 == condition)?;
         Some(Self { condition, unreached: Votes::of_bits(unreached) })
     }
@@ -50,6 +57,10 @@ impl Health {
 impl HealthReports {
     pub(crate) fn is_healthy(&self) -> bool {
         self.received.is_some_and(|health| health.condition == Condition::Healthy)
+    }
+
+    pub(crate) fn has_diverged(&self) -> bool {
+        self.received.is_some_and(|health| health.condition == Condition::Diverged)
     }
 
     pub(crate) fn is_stalled(&self) -> bool {

@@ -8,12 +8,6 @@ use base::{
     record::NodeId,
     time::{Instant, Millis},
 };
-use raft::Position;
-
-const DIVERGED: &str = "the logs have diverged: the leader lacks writes that are committed at this node, as after a \
-    member has voted with an older copy of its directory. Both sides may have acknowledged writes. Stop all members, \
-    choose the directory to continue from, move the others aside and keep them, then start all members, the chosen \
-    one with --cold-start; see docs/operate/failures.md#diverged-logs";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReachLog {
@@ -22,8 +16,6 @@ pub(crate) struct ReachLog {
     /// The obstacle that was logged last, and since when the current one has differed from it.
     obstacle: Option<String>,
     differs_since: Option<Instant>,
-    /// The last entry that this node had applied when a leader's log contradicted its own.
-    diverged_at: Option<Position>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -80,18 +72,6 @@ impl ReachLog {
         }
         self.obstacle = obstacle;
         self.differs_since = None;
-    }
-
-    /// Records that the log of `leader` contradicts this node's, and logs that once.
-    pub(crate) fn on_diverged(&mut self, leader: &str, applied: Position) {
-        if self.diverged_at.replace(applied) != Some(applied) {
-            tracing::warn!(leader = leader, "{DIVERGED}");
-        }
-    }
-
-    /// Describes the problem if a leader's log has contradicted this node's, and nothing was applied since.
-    pub(crate) fn divergence(&self, applied: Position) -> Option<&'static str> {
-        (self.diverged_at == Some(applied)).then_some(DIVERGED)
     }
 
     fn log_members(&mut self, now: Instant, members: &Members, peers: &Peers, delay: Millis) {

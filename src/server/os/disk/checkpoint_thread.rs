@@ -20,10 +20,14 @@ use super::{
     removal::PacedRemoval,
     reports::{Completion, Report, Reporter},
     retention::Retention,
+    scrubbing::{ScrubRequest, Scrubbing},
 };
 use base::members::Configuration;
-use log::{CheckpointWriter, DiskError, Owner, Seq};
+use log::{CheckpointWriter, DiskError, Home, Owner, Seq};
 use node::LogRead;
+
+/// The description of damage that consists in deleted files.
+pub(super) const DELETED: &str = "files of the data directory were deleted";
 
 #[derive(Debug)]
 pub(super) enum CheckpointJob {
@@ -51,14 +55,14 @@ pub(super) enum CheckpointJob {
     Fetch(log::Fetch),
     /// Removes the history that is too old or in the way.
     Trim,
-    /// Looks for files that somebody has deleted.
-    CheckFiles,
+    /// Looks for files that somebody has deleted, and with a request for damage too.
+    CheckFiles(Option<ScrubRequest>),
 }
 
 impl CheckpointJob {
     /// Whether a removal of files in progress should hurry because of this job.
     pub(super) const fn hurries_removal(&self) -> bool {
-        !matches!(self, Self::Trim | Self::CheckFiles)
+        !matches!(self, Self::Trim | Self::CheckFiles(_))
     }
 }
 
@@ -78,6 +82,7 @@ pub(super) struct CheckpointThread {
     /// Whether files were found to be deleted since it began.
     has_lost_files: bool,
     pacer: Pacer,
+    scrubbing: Scrubbing,
 }
 
 impl CheckpointThread {
@@ -101,6 +106,7 @@ impl CheckpointThread {
             writer: None,
             has_lost_files: false,
             pacer: Pacer::new(false, 0),
+            scrubbing: Scrubbing::new(Instant::now()),
         }
     }
 
@@ -145,10 +151,8 @@ impl CheckpointThread {
                 self.retention.trim(&self.paced_disk);
                 return Ok(Completion::Trimmed);
             }
-            CheckpointJob::CheckFiles => {
-                let has_lost_files = self.disk.take_lost_files()?;
-                self.has_lost_files |= has_lost_files;
-                return Ok(Completion::Checked { has_lost_files });
+            CheckpointJob::CheckFiles(request) => {
+                return Ok(Completion::Checked { damage: self.check_files(request)? });
             }
             CheckpointJob::Incarnation(number) => log::renumbered(&mut self.waiting_disk, number)?,
             CheckpointJob::Configuration(configuration) => {
@@ -158,6 +162,19 @@ impl CheckpointThread {
             CheckpointJob::Recovered => log::recovered(&mut self.waiting_disk)?,
         }
         Ok(Completion::Written)
+    }
+
+    /// Returns a description of the damage that it has found, if any.
+    fn check_files(&mut self, request: Option<ScrubRequest>) -> Result<Option<String>, DiskError> {
+        if self.disk.take_lost_files()? {
+            self.has_lost_files = true;
+            return Ok(Some(DELETED.to_owned()));
+        }
+        let Some(request) = request else { return Ok(None) };
+        if Home::is_damaged(&mut self.disk) && self.disk.rewrite_identity() {
+            return Ok(Some("identity: not what was written".to_owned()));
+        }
+        Ok(self.scrubbing.maybe_step(&mut self.disk, Instant::now(), request))
     }
 
     fn begin(&mut self, start: Seq, is_urgent: bool) -> Result<(), DiskError> {

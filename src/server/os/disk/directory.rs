@@ -152,6 +152,11 @@ impl Directory {
         Ok(ownership.take_lost_files())
     }
 
+    /// Writes the identity file again, from memory. Returns whether that has worked.
+    pub(super) fn rewrite_identity(&self) -> bool {
+        self.ownership().is_some_and(|ownership| ownership.write_identity(&self.path).is_ok())
+    }
+
     /// Whether the next [`Directory::take_lost_files`] will return true.
     pub(super) fn has_lost_files(&self) -> bool {
         self.ownership().is_some_and(|mut it| it.restore(&self.path).is_ok() && it.has_lost_files())
@@ -331,6 +336,12 @@ impl Disk for Directory {
             }
         }
         Ok(filled)
+    }
+
+    fn evict(&mut self, file: &OpenFile) {
+        if let Ok(size) = self.size(file) {
+            crate::system::drop_cached_pages(&file.file, size);
+        }
     }
 
     fn write(&mut self, file: &OpenFile, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {

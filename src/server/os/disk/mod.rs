@@ -15,8 +15,8 @@
 //! The first failure ends both threads. The loop receives the error once, and the node must then stop. A full disk does
 //! not count as a failure ([`free_space`]).
 //!
-//! The checkpoint thread also removes old files ([`retention`], [`removal`]). With `--archive` there is a third thread
-//! ([`archive`] or [`upload`]).
+//! The checkpoint thread also removes old files ([`retention`], [`removal`]), and looks for damage ([`scrubbing`]).
+//! With `--archive` there is a third thread ([`archive`] or [`upload`]).
 
 mod archive;
 mod checkpoint_thread;
@@ -33,6 +33,7 @@ mod page_cache;
 mod removal;
 pub(crate) mod reports;
 mod retention;
+mod scrubbing;
 mod unmerged;
 mod upload;
 
@@ -56,7 +57,7 @@ use base::{
     members::Configuration,
     time::{Instant, Millis, Now},
 };
-use checkpoint_thread::{CheckpointJob, CheckpointThread};
+use checkpoint_thread::{CheckpointJob, CheckpointThread, DELETED};
 use data::command::parameters::HistorySize;
 use directory::Directory;
 use free_space::FreeSpace;
@@ -68,11 +69,12 @@ use node::{
 };
 use reports::{Completion, PanicGuard, Report, Reporter};
 use retention::Retention;
+use scrubbing::ScrubRequest;
 use unmerged::UnmergedFile;
 
 /// Maximum number of checkpoint parts in flight: enough that the thread never waits for the loop.
 const CHECKPOINT_PARTS_MAX: usize = 8;
-/// How often the directory is checked for deleted files.
+/// How often the directory is checked for deleted and damaged files.
 const CHECK_EVERY: Millis = Millis(1000);
 
 /// The event loop's handle to the log thread and the checkpoint thread.
@@ -103,19 +105,8 @@ pub(super) struct DiskThreads {
     unmerged: UnmergedFile,
     /// Whether saving unmerged writes has failed. The log must then not record their removal.
     has_failed: bool,
-    /// When to check for deleted files. `None` while a check is running.
+    /// When to check the files. `None` while a check is running.
     check_at: Option<Instant>,
-    repair: Repair,
-}
-
-/// The progress of the checkpoint that replaces deleted files.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Repair {
-    NotNeeded,
-    Wanted,
-    Begun,
-    /// The checkpoint has failed, and is tried again when the node has room for it.
-    Failed,
 }
 
 impl DiskThreads {
@@ -181,7 +172,6 @@ impl DiskThreads {
             unmerged: UnmergedFile::new(directory.path()),
             has_failed: false,
             check_at: Some(Instant::ZERO),
-            repair: Repair::NotNeeded,
         })
     }
 
@@ -245,57 +235,30 @@ impl DiskThreads {
                 Completion::Durable(batch) => node.handle_durable(now, batch),
                 Completion::Saved => {
                     has_saved = true;
-                    self.end_repair(Repair::NotNeeded);
                     node.handle_saved(now);
                 }
-                Completion::NotSaved => {
-                    self.end_repair(Repair::Failed);
-                    node.handle_not_saved(now);
-                }
+                Completion::NotSaved => node.handle_not_saved(now),
                 Completion::LogRead(chunk) => node.handle_log_read(chunk),
                 Completion::Fetched(fetched) => node.handle_fetched(&fetched),
-                Completion::Checked { has_lost_files } => {
+                Completion::Checked { damage } => {
                     self.check_at = Some(now.mono + CHECK_EVERY);
-                    self.on_checked(has_lost_files);
+                    damage.iter().for_each(|description| node.handle_damage(now, description));
                 }
                 Completion::Written | Completion::Trimmed => {}
             }
         }
-        self.maybe_begin_repair(node);
         if self.check_at.take_if(|at| *at <= now.mono).is_some() {
-            self.send_checkpoint_job(CheckpointJob::CheckFiles);
+            let (interval, written) = (node.settings().scrub_interval, node.last_written());
+            let request = (!node.has_damaged_files()).then_some(ScrubRequest { interval, written });
+            self.send_checkpoint_job(CheckpointJob::CheckFiles(request));
         }
         Ok(has_saved)
     }
 
     /// Checks for deleted files on the calling thread, because the node stops. The other thread may wait for space.
-    pub(super) fn check_files(&mut self, node: &mut Node) {
-        self.on_checked(self.directory.take_lost_files().unwrap_or(false));
-        self.maybe_begin_repair(node);
-    }
-
-    /// Whether a stop should wait for the checkpoint that replaces deleted files.
-    pub(super) fn delays_stop(&self, node: &Node) -> bool {
-        self.repair != Repair::NotNeeded && node.writes_checkpoint()
-    }
-
-    fn on_checked(&mut self, has_lost_files: bool) {
-        if has_lost_files {
-            tracing::warn!("files of the data directory were deleted; a checkpoint replaces them");
-            self.repair = Repair::Wanted;
-        }
-    }
-
-    fn maybe_begin_repair(&mut self, node: &mut Node) {
-        let is_due = matches!(self.repair, Repair::Wanted | Repair::Failed);
-        if is_due && node.begin_checkpoint(self.repair == Repair::Wanted) {
-            self.repair = Repair::Begun;
-        }
-    }
-
-    fn end_repair(&mut self, next: Repair) {
-        if self.repair == Repair::Begun {
-            self.repair = next;
+    pub(super) fn check_files(&self, node: &mut Node, now: Now) {
+        if self.directory.take_lost_files().unwrap_or(false) {
+            node.handle_damage(now, DELETED);
         }
     }
 
@@ -317,7 +280,8 @@ impl DiskThreads {
     }
 
     /// Closes the log for a graceful shutdown and waits for both threads. A checkpoint in progress is left unfinished.
-    pub(super) fn close(self) -> Result<(), DiskError> {
+    /// That is an error if it had to replace files, as `has_damaged_files` says.
+    pub(super) fn close(self, has_damaged_files: bool) -> Result<(), DiskError> {
         self.free_space.stop_waiting();
         self.send_log_job(LogJob::Close);
         drop(self.log);
@@ -337,11 +301,11 @@ impl DiskThreads {
         if let Some(upload) = self.upload {
             upload.close();
         }
-        if self.repair != Repair::NotNeeded {
+        if has_damaged_files {
             let reason = "the node has stopped before a checkpoint had replaced them".to_owned();
             let file = self.directory.path().display().to_string();
             return Err(DiskError {
-                action: "restore the deleted files of",
+                action: "restore the damaged or deleted files of",
                 file,
                 reason,
                 full: false,
@@ -533,7 +497,7 @@ mod tests {
         assert_eq!(append(&mut disk, 1, false, false), Appended::UnderWay);
         drop(guard);
         wait_for(&mut disk, &mut events);
-        disk.close().expect("the disk is sound");
+        disk.close(false).expect("the disk is sound");
         drop((directory, writer));
         assert_eq!(open(folder.path()).2, 3 + 1 + large as u64 + 1, "all of them, each once");
     }

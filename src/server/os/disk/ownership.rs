@@ -82,14 +82,17 @@ impl Ownership {
             sync_directory(&path.join(".."))?;
             self.lock = lock(path)?;
         }
-        if let Some(content) = self.identity.as_ref().filter(|_| is_gone(IDENTITY)) {
-            let mut file = tempfile::NamedTempFile::new_in(path)?;
-            file.write_all(content)?;
-            file.as_file().sync_all()?;
-            file.persist(path.join(IDENTITY))?;
-            sync_directory(path)?;
-        }
-        Ok(())
+        if is_gone(IDENTITY) { self.write_identity(path) } else { Ok(()) }
+    }
+
+    /// Replaces the identity file by the content that it last got, if any.
+    pub(super) fn write_identity(&self, path: &Path) -> io::Result<()> {
+        let Some(content) = &self.identity else { return Ok(()) };
+        let mut file = tempfile::NamedTempFile::new_in(path)?;
+        file.write_all(content)?;
+        file.as_file().sync_all()?;
+        file.persist(path.join(IDENTITY))?;
+        sync_directory(path)
     }
 }
 

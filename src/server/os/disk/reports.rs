@@ -18,8 +18,8 @@ pub(crate) enum Completion {
     Written,
     /// The history was checked, and perhaps old files were removed.
     Trimmed,
-    /// The directory was checked for deleted files. If it has lost some, it needs a new checkpoint.
-    Checked { has_lost_files: bool },
+    /// The directory was checked. If files are deleted or damaged, it needs a new checkpoint.
+    Checked { damage: Option<String> },
     /// The result of a read of the log.
     LogRead(Result<Chunk, DiskError>),
     /// The result of a read for a HISTORY request.

@@ -7,7 +7,7 @@ use crate::{
     tls::TlsOptions,
 };
 use base::time::Now;
-use node::{Access, ClusterOptions, Node, SentinelOptions, UnixSocketOptions};
+use node::{Access, ClusterOptions, Node, NodeConfig, SentinelOptions, UnixSocketOptions};
 
 #[derive(Debug, Default)]
 pub struct AccessOptions {
@@ -36,8 +36,9 @@ pub struct AccessOptions {
 }
 
 impl AccessOptions {
-    /// Gives the node its credentials and its additional ports, before the log is replayed.
-    pub(crate) fn prepare(&self, node: &mut Node, now: Now, seed: [u8; 32]) {
+    /// Returns a node with its credentials and its additional ports, to which the log can be replayed.
+    pub(crate) fn new_node(&self, config: NodeConfig, now: Now, seed: [u8; 32]) -> Node {
+        let mut node = Node::new(config, now);
         node.set_credentials(self.password.as_ref().map(Password::as_bytes), seed);
         if let Some(DeclaredUsers { path, users }) = self.users.clone() {
             node.set_acl_file(now, path, users);
@@ -57,6 +58,7 @@ impl AccessOptions {
         if let Some(options) = &self.unix_socket {
             node.set_unix_socket(options.clone());
         }
+        node
     }
 
     /// Must run after the log is replayed, and before the node gets clients.

@@ -45,7 +45,7 @@ pub struct DataOptions {
     /// The time between two uploads to an archive in S3.
     pub archive_interval: Millis,
     pub archive_reader: Option<Arc<dyn ArchiveReader>>,
-    /// Whether to set damaged files aside and continue with the intact data.
+    /// Whether even a node without peers sets damaged files aside, and continues with the intact data.
     pub repair: bool,
     /// Whether to take part in a disaster recovery start. The node then does not vote until that has happened, or until
     /// it has recovered.
@@ -71,6 +71,13 @@ pub struct Recovering {
 /// A recovery of at least this many bytes uses huge pages. They speed up the recovery, and every later access to the
 /// loaded data.
 const HUGE_PAGES_FROM: u64 = 64 << 20;
+
+/// A node to which nothing has been replayed.
+pub(crate) struct BlankNode<'a> {
+    pub(crate) node: &'a mut Node,
+    /// Makes another one, for the replay after a repair.
+    pub(crate) renew: &'a dyn Fn() -> Node,
+}
 
 /// An open directory and its log.
 pub(crate) struct OpenedLog {
@@ -153,7 +160,7 @@ pub(crate) fn open(
     options: &DataOptions,
     members: &Members,
     now: Now,
-    node: &mut Node,
+    BlankNode { node, renew }: BlankNode<'_>,
     waiting: &Waiting,
     on_progress: &mut dyn FnMut(Recovering),
 ) -> Result<OpenedLog, NodeError> {
@@ -172,14 +179,7 @@ pub(crate) fn open(
         return Err(NodeError::Incompatible { path: options.path.clone(), why: NO_LOG });
     }
     let home = Home::of(members, SLOTS);
-    let mode = if options.repair {
-        Mode::Repair { suffix: now.wall_ms.to_string() }
-    } else {
-        Mode::Normal
-    };
-    node.set_strong_databases(options.strong_databases);
     let started = Instant::now();
-    let mut replay = |entry: Entry<'_>| node.recover(entry);
     let mut huge_pages = Some(crate::process::memory::allow_huge_pages);
     let mut progress = |progress: Progress| {
         if let Some(allow) = huge_pages.take_if(|_| progress.bytes_total >= HUGE_PAGES_FROM) {
@@ -190,8 +190,16 @@ pub(crate) fn open(
     let (everysec, disaster) = (options.fsync == Fsync::EverySec, options.disaster_start);
     let run_info =
         RunInfo { everysec, boot: boot_id(), disaster, seen: LogEnd::read(directory.path()) };
-    let who = (&home, &run_info);
-    let opened = log::open(&mut directory, who, now.wall_ms, &mode, &mut replay, &mut progress);
+    let mut replay = |node: &mut Node, mode: &Mode| {
+        node.set_strong_databases(options.strong_databases);
+        let (who, mut visit) = ((&home, &run_info), |entry: Entry<'_>| node.recover(entry));
+        log::open(&mut directory, who, now.wall_ms, mode, &mut visit, &mut progress)
+    };
+    let mut opened = replay(node, &Mode::Normal);
+    if matches!(opened, Err(OpenError::Damage(_))) && (members.len() > 1 || options.repair) {
+        *node = renew();
+        opened = replay(node, &Mode::Repair { suffix: now.wall_ms.to_string() });
+    }
     let opened = opened.map_err(failed)?;
     let of_losses = node.objection_to_losses(&opened.report).filter(|_| !disaster);
     if let Some(why) = node.objection_to_data().or(of_losses) {
@@ -226,7 +234,7 @@ fn log_report(report: &Report) {
     }
     if let Some(salvaged) = &report.salvaged {
         for finding in &salvaged.findings {
-            warn!("damage: {finding}");
+            warn!(problem = "data_damaged", "damage: {finding}");
         }
         warn!(
             aside = ?salvaged.aside,

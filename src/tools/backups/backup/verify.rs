@@ -84,7 +84,8 @@ impl Verify {
             let can_repair = read.malformed.is_none()
                 && read.verified.findings.iter().all(|finding| finding.fault.is_damage());
             let advice =
-                if can_repair { "; to repair it, start its node with --repair" } else { "" };
+                "; a member repairs that at its next start, and a single node with --repair";
+            let advice = if can_repair { advice } else { "" };
             return Err(Failure::Refused(format!("{shown} is not intact: {faults} found{advice}")));
         }
         Ok(())

@@ -175,7 +175,7 @@ settings! {
         config "keep-history", flag "keep-history" "DURATION",
         help "Keep old data this long for recovery",
         details "Give a time with a unit, like 90m or 7d. 0 turns it off.",
-        parse keep_history(text), format with_unit;
+        parse time_with_unit(text), format with_unit;
 
     history_size_max: HistorySize = HistorySize::DEFAULT,
         config "max-history-size", flag "max-history-size" "SIZE",
@@ -187,7 +187,13 @@ settings! {
         config "keep-archive", flag "keep-archive" "DURATION",
         help "Keep old data this long in S3",
         details "The newest complete generation always stays.",
-        parse keep_history(text), format with_unit;
+        parse time_with_unit(text), format with_unit;
+
+    scrub_interval: Millis = Millis(24 * HOUR_MS),
+        config "scrub-interval", flag "scrub-interval" "DURATION",
+        help "Check the files for damage this often",
+        details "The node spreads the reading over that time, and replaces what is damaged. 0 turns it off.",
+        parse time_with_unit(text), format with_unit;
 
     clients_max: usize = limits.clients_max,
         config "maxclients", flag "max-clients" "N",
@@ -418,8 +424,8 @@ fn script_timeout(text: &[u8]) -> Result<Millis, Reason> {
     count.map(Millis).map_err(|error| error.to_string().into())
 }
 
-/// Parses `keep-history`. It needs a unit, because a 24 that was meant as hours must not remove the history.
-fn keep_history(text: &[u8]) -> Result<Millis, Reason> {
+/// Parses a long time. It needs a unit, because a 24 that was meant as hours must not remove the history.
+fn time_with_unit(text: &[u8]) -> Result<Millis, Reason> {
     let text = String::from_utf8_lossy(text);
     let has_unit = text.trim_end().ends_with(|c: char| c.is_ascii_alphabetic());
     let seconds = duration::count(&text, Unit::SECOND, 0..=u64::MAX).ok();

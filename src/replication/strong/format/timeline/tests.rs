@@ -105,6 +105,7 @@ impl Directory {
             snapshot,
             time_ms: None,
             has_standby: false,
+            term_starts: raft::TermStarts::default(),
         };
         Entry::encode_strong(&mut out, |out| Part::encode_begin(head, out));
         for (kind, rest) in
@@ -191,7 +192,10 @@ fn replaced_entries_and_abandoned_pieces_have_no_effect() {
     let (mut directory, large) = (Directory::new(), puts("yz", 60));
     let piece = || Payload::Piece(large[..5].to_vec().into());
     directory.log(&[data(at(1, 3), 1, "x", 40), entry(at(1, 3), 2, piece())]);
-    directory.log(&[entry(at(2, 4), 3, Payload::Empty), entry(at(3, 5), 3, piece())]);
+    directory.log(&[
+        entry(at(2, 4), 3, Payload::Start(raft::TermId::UNKNOWN)),
+        entry(at(3, 5), 3, piece()),
+    ]);
     directory.log(&[entry(at(3, 6), 3, Payload::Data(large[5..].to_vec().into()))]);
     directory.log(&[Record::Commit(at(3, 7))]);
     (4..=7).for_each(|index| directory.expect(Point::Position(index), "ab"));

@@ -1,0 +1,121 @@
+//! Damage in the data directory, and the checkpoint that repairs it.
+//!
+//! A running node has all its data in memory, so it needs no peer for that. Damage that a start has found is repaired
+//! from the peers, and is only reported here.
+
+use crate::checkpoint::Checkpoint;
+use base::{
+    probe::{Mutant, planted},
+    time::{Instant, Millis},
+};
+
+/// How long damage stays in the status, if it is repaired sooner.
+const SHOWN_FOR: Millis = Millis(60 * 60 * 1000);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Damage {
+    repair: Repair,
+    /// How often damage was found, including at the start.
+    count: u64,
+    /// When damage was last found, and its description.
+    last: Option<(Instant, String)>,
+}
+
+/// The progress of the checkpoint that replaces damaged files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum Repair {
+    #[default]
+    NotNeeded,
+    Wanted,
+    Begun,
+    /// The checkpoint has failed, and is tried again when the disk has room for it.
+    Failed,
+}
+
+impl Damage {
+    /// Records damage for the status.
+    pub(crate) fn on_found(&mut self, now: Instant, description: &str) {
+        self.count += 1;
+        self.last = Some((now, description.to_owned()));
+    }
+
+    /// Asks for a checkpoint. One that is in progress does not count, because the damage may be in its own segments.
+    pub(crate) fn want_repair(&mut self, checkpoint: &mut Checkpoint) {
+        if !planted(Mutant::KeepsDamagedFiles) {
+            self.repair = Repair::Wanted;
+            self.maybe_begin_repair(checkpoint);
+        }
+    }
+
+    /// Begins the checkpoint if it is needed and possible. The first attempt is made even if the disk seems too full,
+    /// because deleted files have left room.
+    #[inline]
+    pub(crate) fn maybe_begin_repair(&mut self, checkpoint: &mut Checkpoint) {
+        if !matches!(self.repair, Repair::Wanted | Repair::Failed) || !checkpoint.is_idle() {
+            return;
+        }
+        checkpoint.has_no_room &= self.repair == Repair::Failed;
+        checkpoint.want();
+        if !checkpoint.is_idle() {
+            self.repair = Repair::Begun;
+        }
+    }
+
+    pub(crate) fn on_checkpoint_ended(&mut self, is_saved: bool) {
+        if self.repair != Repair::Begun {
+            return;
+        }
+        if is_saved {
+            tracing::info!("a checkpoint has replaced the damaged files");
+        }
+        self.repair = if is_saved { Repair::NotNeeded } else { Repair::Failed };
+    }
+
+    /// Whether a restart would find damaged files.
+    pub(crate) fn needs_repair(&self) -> bool {
+        self.repair != Repair::NotNeeded
+    }
+
+    pub(crate) const fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Returns the text for the status. `is_recovering` is whether this node waits for data from its peers.
+    pub(crate) fn problem(&self, now: Instant, is_recovering: bool) -> Option<String> {
+        let (found, description) = self.last.as_ref()?;
+        let state = match self.repair {
+            Repair::Wanted | Repair::Begun => "a checkpoint is replacing it; don't stop this node",
+            Repair::Failed => {
+                "no checkpoint fits on the disk; free some space, and don't stop this node"
+            }
+            Repair::NotNeeded if is_recovering => "this node recovers from its peers",
+            Repair::NotNeeded if now < *found + SHOWN_FOR => {
+                "the files are repaired, but check the disk"
+            }
+            Repair::NotNeeded => return None,
+        };
+        Some(format!("damage in the data directory ({description}): {state}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_that_was_in_progress_or_has_failed_is_no_repair() {
+        let (mut damage, mut checkpoint) = (Damage::default(), Checkpoint::default());
+        checkpoint.want();
+        damage.on_found(Instant::ZERO, "log-1");
+        damage.want_repair(&mut checkpoint);
+        for is_saved in [true, false, true] {
+            assert!(damage.needs_repair() && !checkpoint.is_idle());
+            damage.on_checkpoint_ended(is_saved);
+            checkpoint = Checkpoint::default();
+            damage.maybe_begin_repair(&mut checkpoint);
+        }
+        assert!(!damage.needs_repair() && checkpoint.is_idle());
+        assert!(damage.problem(Instant::ZERO, false).is_some_and(|text| text.contains("repaired")));
+        assert_eq!(damage.problem(Instant::ZERO + SHOWN_FOR, false), None);
+    }
+}
