@@ -34,7 +34,7 @@ use data::{
     tx::{Replies, Route, Timing},
 };
 use net::LinkId;
-use raft::{Comparison, Fitness, Index, Term, TermStarts, Unfit};
+use raft::{Fitness, Index, Term, TermStarts, Unfit};
 use std::sync::Arc;
 
 const MALFORMED: &str = "a message about the strong databases can't be read";
@@ -295,10 +295,7 @@ impl Engine {
                 .propose_configuration(&Configuration::decode(configuration).ok_or(MALFORMED)?),
             Message::Transfer { term, to } => self.begin_failover(now, term, to),
             Message::TermStarts { term, starts } => {
-                let starts = TermStarts::decode(starts).ok_or(MALFORMED)?;
-                if self.log.raft.compare_terms(term, &starts) == Comparison::Diverged {
-                    self.log.on_diverged(turn, term);
-                }
+                self.log.on_term_starts(turn, term, &TermStarts::decode(starts).ok_or(MALFORMED)?)
             }
             Message::Limit { size, policy } => return Ok(Notification::Limit(size, policy)),
             Message::Used(keys) => return Ok(Notification::Used(keys.to_vec())),

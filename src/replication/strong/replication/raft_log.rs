@@ -30,7 +30,7 @@ use data::{
     store::strong::{Change, SnapshotId, Tables},
     tx::{Mode, Options, Tx},
 };
-use raft::{Config, DataLoss, Fitness, Index, Position, Raft, Term};
+use raft::{Comparison, Config, DataLoss, Fitness, Index, Position, Raft, Term, TermStarts};
 use std::sync::Arc;
 
 /// No more requests are added to an entry once it has this many bytes.
@@ -246,6 +246,13 @@ impl RaftLog {
             (true, true) => Fitness::Reluctant,
             (true, false) => Fitness::Fit,
         });
+    }
+
+    /// Compares this log with that of the leader of `term`.
+    pub(crate) fn on_term_starts(&mut self, turn: &mut Turn<'_>, term: Term, starts: &TermStarts) {
+        if self.raft.compare_terms(term, starts) == Comparison::Diverged {
+            self.on_diverged(turn, term);
+        }
     }
 
     /// Handles a leader of `term` that lacks entries which may be committed here (L20).
