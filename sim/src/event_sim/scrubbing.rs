@@ -18,9 +18,12 @@ impl Drive {
         true
     }
 
-    /// Checks that the files of a running node are intact, except for damage that no pass has looked for.
+    /// Checks that the files of a running node are intact, except for damage that no pass has looked for, or that a
+    /// checkpoint is just replacing.
     pub(super) fn check_files(&self, node: &Node) -> Result<(), Failure> {
+        let is_repairing = node.has_damaged_files() && node.writes_checkpoint();
         if (self.is_scrubbed || !self.is_harmed())
+            && !is_repairing
             && let Some(finding) = self.find_damage(node)
         {
             let detail = format!("{} keeps a damaged file: {finding}", node.members().me());
