@@ -11,6 +11,7 @@
 //!   clock   -> handle_timeout --------------------------------+-> Node
 //!   disk    -> handle_durable, _saved, _not_saved, _log_read -+     |
 //!   Busy    -> handle_busy, handle_long_turn -----------------+     |
+//!   scrub   -> handle_damage ---------------------------------+     |
 //!   system  -> handle_measured, set_settings (reactor only) --+     |
 //!                                                                   v
 //!   finish_turn:  1. end_inputs                -> evictions; answers and frames into their links

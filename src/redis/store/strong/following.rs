@@ -23,13 +23,13 @@ pub const FENCE_STREAM: &str = "new:fence";
 /// What a cluster is to its clients and to other clusters. It is a function of the following state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Standing {
-    /// It follows a source, and has no complete copy. It serves neither reads nor writes.
+    /// The cluster follows a source, and has no complete copy. It serves neither reads nor writes.
     Copying,
-    /// It keeps its own keys and serves reads, but refuses writes in favour of another cluster.
+    /// The cluster keeps its own keys and serves reads, but refuses writes in favour of another cluster.
     Fenced,
     #[default]
     Open,
-    /// It follows a source, and serves reads from a complete copy.
+    /// The cluster follows a source, and serves reads from a complete copy.
     Standby,
 }
 

@@ -72,7 +72,7 @@ pub struct ArchiveState {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ArchiveFailure {
-    /// It has the data of a cluster at other addresses, so this one may be a drill.
+    /// The archive has the data of a cluster at other addresses, so this cluster may be a drill.
     Foreign,
     Full,
     Missing,

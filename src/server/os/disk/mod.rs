@@ -280,7 +280,7 @@ impl DiskThreads {
     }
 
     /// Closes the log for a graceful shutdown and waits for both threads. A checkpoint in progress is left unfinished.
-    /// That is an error if it had to replace files, as `has_damaged_files` says.
+    /// With `has_damaged_files` the result is an error, because no checkpoint has replaced those files.
     pub(super) fn close(self, has_damaged_files: bool) -> Result<(), DiskError> {
         self.free_space.stop_waiting();
         self.send_log_job(LogJob::Close);
