@@ -89,6 +89,47 @@ fn damage_is_reported_and_repaired_from_the_peers() {
     assert_eq!(nodes.client(0).table(&keys), table, "it needs no peer to know them");
 }
 
+/// Writes 30 keys while node 2 is down, damages the value of one in each other log, and starts all nodes.
+fn with_two_damaged_logs(damaged: [usize; 2]) -> Nodes {
+    let mut nodes = Nodes::start(3);
+    nodes.client(2).wait_for("SET first 1", "OK");
+    nodes.kill(2);
+    let mut client = nodes.client(0);
+    (0..30).for_each(|key| client.wait_for(&format!("SET k{key} value-{key:02}"), "OK"));
+    (0..2).for_each(|node| nodes.kill(node));
+    for (node, key) in damaged.into_iter().enumerate() {
+        let (path, value) = (segment(&nodes.directory(node)), format!("value-{key:02}"));
+        let mut bytes = fs::read(&path).expect("a segment");
+        let at = bytes.windows(value.len()).position(|it| it == value.as_bytes());
+        bytes[at.expect("it was logged")] ^= 0x10;
+        fs::write(path, bytes).expect("it is there");
+    }
+    (0..3).for_each(|node| nodes.restart(node));
+    nodes
+}
+
+#[test]
+fn two_damaged_logs_repair_each_other() {
+    let nodes = with_two_damaged_logs([10, 20]);
+    let mut client = nodes.client(2);
+    (0..30).for_each(|key| client.wait_for(&format!("GET k{key}"), &format!("value-{key:02}")));
+    assert!(client.info("strong").contains("cold_starts:0\r\n"));
+}
+
+#[test]
+fn members_wait_for_an_operator_if_a_write_has_no_intact_copy() {
+    let nodes = with_two_damaged_logs([20, 20]);
+    let port = nodes.ports[2].to_string();
+    wait_until("word of the gap", || {
+        quorate(&["status", &port]).stdout.contains("so going on loses the writes in entries")
+    });
+    assert!(nodes.client(2).ask("GET k0").starts_with("NOREPLICAS"));
+    let rescued = quorate(&["members", "rescue", &port, "--accept-loss"]);
+    assert_eq!(rescued.code, Some(0), "{}", rescued.stderr);
+    nodes.client(2).wait_for("GET k19", "value-19");
+    assert_eq!(nodes.client(2).ask("GET k20"), "Not Found");
+}
+
 #[test]
 fn a_single_node_with_damage_stops_and_asks() {
     let mut nodes = killed_node(20);

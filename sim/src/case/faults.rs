@@ -128,6 +128,11 @@ pub enum FaultKind {
         node: usize,
         command: Command,
     },
+    /// All processes are killed, and bits flip in the files of most of them.
+    DamagedLogs {
+        /// Whether all copies of some entry may be hit. If not, the cluster must recover without an operator.
+        is_fatal: bool,
+    },
     /// A machine fails permanently, provided that the others are a majority.
     Death {
         node: usize,
@@ -460,6 +465,7 @@ impl FaultKind {
             Self::Absence { runs: false, .. }
                 | Self::Blackout
                 | Self::ColdRestart { .. }
+                | Self::DamagedLogs { .. }
                 | Self::Death { .. }
                 | Self::FatalRequest { freezes: false, .. }
                 | Self::ForeignDirectory { .. }
@@ -492,7 +498,10 @@ impl FaultKind {
     /// Returns the same nodes as `nodes`, as mutable references for renumbering.
     fn nodes_mut(&mut self) -> Vec<&mut usize> {
         match self {
-            Self::Blackout | Self::ClocksSet { .. } | Self::SlowReader { .. } => Vec::new(),
+            Self::Blackout
+            | Self::ClocksSet { .. }
+            | Self::DamagedLogs { .. }
+            | Self::SlowReader { .. } => Vec::new(),
             Self::Absence { node, .. }
             | Self::BitRot { node, .. }
             | Self::BrokenLinks { node }
@@ -540,7 +549,7 @@ impl FaultKind {
     pub const fn class(self) -> FaultClass {
         match self {
             Self::Absence { .. } => FaultClass::Absence,
-            Self::BitRot { .. } => FaultClass::BitRot,
+            Self::BitRot { .. } | Self::DamagedLogs { .. } => FaultClass::BitRot,
             Self::Blackout => FaultClass::Blackout,
             Self::BrokenLinks { .. } => FaultClass::BrokenLinks,
             Self::Busy { .. } => FaultClass::Busy,
@@ -672,6 +681,9 @@ impl FaultKind {
             Self::ClocksSet { by_ms } => format!("all wall clocks jump by {by_ms} ms"),
             Self::Clone { node, .. } => format!("a clone of n{node} runs"),
             Self::ColdRestart { node } => format!("n{node} is restarted with --cold-start"),
+            Self::DamagedLogs { .. } => {
+                "all nodes are killed, and their logs are damaged".to_owned()
+            }
             Self::Death { node, .. } => format!("n{node} is gone for good"),
             Self::DiskFull { node } => format!("the disk of n{node} is full"),
             Self::RunawayScript { node, .. } => {

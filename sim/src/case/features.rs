@@ -59,7 +59,7 @@ features! {
     Scripts => "scripts", 40;
     Search => "search", 15;
     SentinelPort => "sentinel-port", 20;
-    Shards => "shards", 2;
+    Shards => "shards", 3;
     Standby => "standby", 0;
     StrongDatabases => "strong-databases", 12;
     Users => "users", 15;

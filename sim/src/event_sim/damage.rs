@@ -12,14 +12,14 @@ const SECTOR_SIZE: u64 = 512;
 /// Number of writes for which a misdirection waits for a twin: a write that can replace an earlier frame of the same
 /// size.
 const TWINS_SOUGHT: u32 = 4;
-const SEGMENT: &str = "log-";
+pub(super) const SEGMENT: &str = "log-";
 const CHECKPOINT: &str = "checkpoint-";
 
 /// A frame of a segment, in the format that [`log`] documents.
 #[derive(Clone, Copy)]
-struct Frame {
-    start: usize,
-    end: usize,
+pub(super) struct Frame {
+    pub(super) start: usize,
+    pub(super) end: usize,
     seq: u64,
     mark: u64,
 }
@@ -34,16 +34,18 @@ impl Drive {
             return false;
         }
         let name = &names[chance.below(names.len() as u64) as usize];
-        let mut bytes = self.medium.bytes(name).unwrap_or_default().to_vec();
-        let size = if Some(name) == newest { vouched_for(&bytes) } else { bytes.len() };
+        let bytes = self.medium.bytes(name).unwrap_or_default();
+        let size = if Some(name) == newest { vouched_for(bytes) } else { bytes.len() };
         if size == 0 {
             return false;
         }
-        let bit = chance.below(size as u64 * 8) as usize;
-        bytes[bit / 8] ^= 1 << (bit % 8);
-        self.medium.put(name, &bytes);
-        self.rotten = Some((name.clone(), bit));
+        self.rot_at(name, chance.below(size as u64 * 8) as usize);
         true
+    }
+
+    pub(super) fn rot_at(&mut self, name: &str, bit: usize) {
+        flip(&mut self.medium, name, bit);
+        self.rotten.push((name.to_owned(), bit));
     }
 
     /// Misdirects the next write of a segment or checkpoint, most often onto one of the last frames. With `twin`, the
@@ -125,7 +127,7 @@ impl Drive {
 
     /// Whether the disk has damage that no start has detected yet.
     pub(super) fn is_harmed(&self) -> bool {
-        self.rotten.is_some() || self.medium.has_misdirected()
+        !self.rotten.is_empty() || self.medium.has_misdirected()
     }
 
     /// Whether the disk has undetected damage, or will have it after the next write.
@@ -137,10 +139,8 @@ impl Drive {
     fn sound(&self) -> Option<MemoryDisk> {
         let mut medium = self.medium.clone();
         medium.set_fault(None);
-        if let Some((name, bit)) = &self.rotten {
-            let mut bytes = medium.bytes(name)?.to_vec();
-            *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
-            medium.put(name, &bytes);
+        if !self.rotten.is_empty() {
+            self.rotten.iter().try_for_each(|(name, bit)| flip(&mut medium, name, *bit))?;
             return Some(medium);
         }
         medium.undo_misdirected().then_some(medium)
@@ -157,11 +157,14 @@ impl Drive {
     /// Undoes a flipped bit that a start can't distinguish from a torn end of the log. That happens when a power
     /// failure has removed the newer segment, which was the only proof that the damaged frame was synced.
     pub(super) fn repair_unvouched_rot(&mut self) {
-        let (Some((name, bit)), Some(sound)) = (self.rotten.clone(), self.sound()) else { return };
-        let bytes = sound.bytes(&name).unwrap_or_default();
-        if newest_segment(&data(&sound)) == Some(&name) && bit / 8 >= vouched_for(bytes) {
-            self.medium.put(&name, bytes);
-            self.rotten = None;
+        let Some(sound) = self.sound() else { return };
+        let names = data(&sound);
+        let is_unvouched = |(name, bit): &mut (String, usize)| {
+            newest_segment(&names) == Some(name)
+                && *bit / 8 >= vouched_for(sound.bytes(name).unwrap_or_default())
+        };
+        for (name, bit) in self.rotten.extract_if(.., is_unvouched) {
+            flip(&mut self.medium, &name, bit);
         }
     }
 
@@ -179,7 +182,15 @@ impl Drive {
     }
 }
 
-fn data(medium: &MemoryDisk) -> Vec<String> {
+/// Flips a bit of a file. Returns `None` if there is no such bit.
+pub(super) fn flip(medium: &mut MemoryDisk, name: &str, bit: usize) -> Option<()> {
+    let mut bytes = medium.bytes(name)?.to_vec();
+    *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);
+    medium.put(name, &bytes);
+    Some(())
+}
+
+pub(super) fn data(medium: &MemoryDisk) -> Vec<String> {
     let mut names = medium.clone().names().unwrap_or_default();
     names.retain(|name| name.starts_with(SEGMENT) || name.starts_with(CHECKPOINT));
     names
@@ -208,7 +219,7 @@ fn frame_at(segment: &[u8], seed: u64, start: usize) -> Option<Frame> {
 }
 
 /// Returns the frames of a segment, up to the first incomplete one.
-fn frames(segment: &[u8]) -> Vec<Frame> {
+pub(super) fn frames(segment: &[u8]) -> Vec<Frame> {
     let Some(seed) = seed(segment) else { return Vec::new() };
     let mut frames: Vec<Frame> = Vec::new();
     let mut at = HEADER_SIZE;
@@ -220,7 +231,7 @@ fn frames(segment: &[u8]) -> Vec<Frame> {
 }
 
 /// Returns the length of the prefix of a segment that later frames prove to be synced.
-fn vouched_for(segment: &[u8]) -> usize {
+pub(super) fn vouched_for(segment: &[u8]) -> usize {
     let frames = frames(segment);
     let mark = frames.iter().map(|frame| frame.mark).max().unwrap_or(0);
     let covered = frames.iter().filter(|frame| frame.seq <= mark);

@@ -88,8 +88,8 @@ pub(super) struct Drive {
     /// The log's length, as kept in memory that survives a process restart but not a reboot. Startup compares it with
     /// the log to detect a lost tail.
     pub(super) seen: Option<Extent>,
-    /// The file and bit that were flipped, if no incarnation has started since.
-    pub(super) rotten: Option<(String, usize)>,
+    /// The files and bits that were flipped since the last start.
+    pub(super) rotten: Vec<(String, usize)>,
     /// Whether the running node has checked its files since that bit was flipped.
     pub(super) is_scrubbed: bool,
     /// The name and the removed tail of the segment that was truncated, if no incarnation has started since.
@@ -133,7 +133,7 @@ impl Drive {
         }
         let loss = opened.report.loss;
         // The damage may have removed the clean-shutdown marker.
-        let sound = self.rotten.is_none();
+        let sound = self.rotten.is_empty();
         if closed && sound && (loss > self.loss || !opened.report.clean) {
             self.wrong = Some("had stopped in order and says that it may have lost something");
         }
@@ -344,7 +344,7 @@ impl Drive {
 
     /// Replaces the disk with `medium`, and makes the machine forget the length of the log.
     pub(super) fn replace(&mut self, medium: MemoryDisk) {
-        (self.medium, self.rotten, self.shortened) = (medium, None, true);
+        (self.medium, self.rotten, self.shortened) = (medium, Vec::new(), true);
         (self.seen, self.cut) = (None, None);
         (self.closed, self.unsynced, self.forgets) = (false, false, false);
         self.plan_trouble();
@@ -407,7 +407,7 @@ impl World<'_> {
             let mut replay = |entry: Entry<'_>| node.recover(entry);
             match drive.open(&home, now.wall_ms, &mode, segment_size, disaster, &mut replay) {
                 Ok(found) => {
-                    drive.rotten = None;
+                    drive.rotten.clear();
                     let misdirected = drive.medium.has_misdirected();
                     self.fired[FaultClass::MisdirectedWrite as usize] += u64::from(misdirected);
                     drive.medium.forget_misdirected();

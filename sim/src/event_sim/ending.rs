@@ -300,7 +300,7 @@ impl World<'_> {
     fn restart_stuck_cluster(&mut self, core: &[usize]) {
         let votes = |host: &Host| host.node.as_ref().is_some_and(|node| node.votes());
         let voters = self.hosts.iter().filter(|host| votes(host)).count();
-        if core.len() < self.hosts.len() || voters >= self.quorum() {
+        if core.len() < self.hosts.len() || voters >= self.quorum() || self.repairs_itself {
             self.stuck_since_us = None;
             return;
         }
@@ -391,8 +391,9 @@ impl World<'_> {
     /// Returns the data that must become identical, and whether any records were excluded from it.
     fn compared(&self) -> (Vec<(usize, Replica)>, bool) {
         let (mut replicas, wall_ms) = (self.replicas(), EPOCH_MS + self.net.now_us / 1000);
+        let latest_ms = self.hosts.iter().map(|host| host.latest_wall_ms).max().unwrap_or(0);
         let has_left_out = !self.case.clocks_set_back().is_empty()
-            && convergence::leave_out_early_remains(&mut replicas, wall_ms);
+            && convergence::leave_out_early_remains(&mut replicas, wall_ms, latest_ms);
         (replicas, has_left_out)
     }
 

@@ -83,6 +83,8 @@ pub(super) struct Host {
     pub(super) early_clock_us: Option<(u64, u64)>,
     pub(super) offset_ms: i64,
     pub(super) base_offset_ms: i64,
+    /// The latest time that the wall clock showed before all clocks were set.
+    pub(super) latest_wall_ms: u64,
     pub(super) drive: Drive,
     pub(super) hang: super::hangs::Hang,
     pub(super) memory_limit: MemoryLimit,
@@ -144,6 +146,7 @@ impl Host {
                 + config.leases.as_ref().map_or(0, |leases| leases.drift_ppm(id)),
             offset_ms: config.clock_offsets_ms[id],
             base_offset_ms: config.clock_offsets_ms[id],
+            latest_wall_ms: 0,
             drive: Drive::new(config.disks.everysec),
             fresh: true,
             ..Self::default()
@@ -222,6 +225,7 @@ impl World<'_> {
 
     /// Starts a new incarnation from the disk with `--cold-start`.
     pub(super) fn start_disaster(&mut self, id: usize) {
+        self.note_loss(self.has_fatal_damage, 0);
         self.start_as(id, true);
     }
 

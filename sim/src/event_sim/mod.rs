@@ -52,6 +52,7 @@ mod claims;
 mod client;
 mod costly;
 mod damage;
+mod damaged_logs;
 mod disk;
 mod disk_view;
 mod dumps;
@@ -167,6 +168,10 @@ struct World<'c> {
     lost: bool,
     /// What databases 0 and 1 may have lost in a disaster recovery start.
     disaster_loss: DisasterLoss,
+    /// Whether damage has destroyed all copies of an entry.
+    has_fatal_damage: bool,
+    /// Whether the members must recover from their damage without an operator.
+    repairs_itself: bool,
     /// Since when no majority has been voting although all nodes are up.
     stuck_since_us: Option<u64>,
 }
@@ -250,6 +255,8 @@ impl<'c> World<'c> {
             disk_failure: None,
             lost: false,
             disaster_loss: DisasterLoss::default(),
+            has_fatal_damage: false,
+            repairs_itself: false,
             stuck_since_us: None,
         };
         world.net.recording = recording;

@@ -1,13 +1,13 @@
 //! The nemesis: starts faults at their time or at a hook, and ends them.
 
 use super::{
-    World,
+    World, damaged_logs,
     host::Host,
     net::{EndId, Event, Owner},
     stop::Phase,
 };
 use crate::{
-    case::{Fault, FaultClass, FaultKind, Peers, Port, Session, Task, Way, When},
+    case::{Fault, FaultClass, FaultKind, Peers, Port, Remedy, Session, Task, Way, When},
     chance::Chance,
     trace::EventKind,
 };
@@ -83,6 +83,13 @@ impl World<'_> {
         self.fired[kind.class() as usize] += 1;
         self.faults_on += 1;
         self.net.schedule(self.net.now_us + for_ms * 1000, Event::End(index));
+        if matches!(
+            kind,
+            FaultKind::Failover { .. }
+                | FaultKind::RunawayScript { remedy: Some(Remedy::Failover), .. }
+        ) {
+            self.sessions.tasks.failover_until_us = u64::MAX;
+        }
         self.disturb_impostor();
         self.set_condition(kind, true);
         self.inject(index, kind);
@@ -111,6 +118,7 @@ impl World<'_> {
             FaultKind::Command { node, command } => {
                 self.command(node, command.to_string(), self.case.faults[index].for_ms)
             }
+            FaultKind::DamagedLogs { is_fatal } => self.damage_logs(is_fatal),
             FaultKind::Death { node, fatal } => self.die(node, fatal),
             FaultKind::DiskFull { node } => self.sync_if_idle(node),
             FaultKind::Failover { node, port } => self.begin_session(node, port, Task::Failover),
@@ -260,6 +268,11 @@ impl World<'_> {
         self.record(0, EventKind::FaultEnds, index as u32, &[]);
         self.with_recording(|recording, now_us| recording.on_fault_over(now_us, index));
         self.faults_on -= 1;
+        // Any fault may have held up the request for a failover.
+        if self.faults_on == 0 && self.sessions.tasks.failover_until_us == u64::MAX {
+            let timeout_us = self.case.config.timeout_ms() * 1000;
+            self.sessions.tasks.failover_until_us = self.net.now_us + timeout_us;
+        }
         self.end_impostor_of(index);
         let kind = self.fault_kinds[index];
         self.set_condition(kind, false);
@@ -273,7 +286,9 @@ impl World<'_> {
             | FaultKind::Stop { node }
             | FaultKind::Wipe { node } => self.come_up(node),
             FaultKind::BitRot { node, is_scrubbed: true } => self.scrub(node),
-            FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.come_up(node)),
+            FaultKind::Blackout | FaultKind::DamagedLogs { .. } => {
+                (0..self.hosts.len()).for_each(|node| self.come_up(node))
+            }
             FaultKind::Busy { node } | FaultKind::BusyAgain { node } => {
                 self.end_long_turn(node, index)
             }
@@ -316,7 +331,10 @@ impl World<'_> {
     }
 
     fn set_clocks(&mut self, by_ms: i64) {
+        let true_ms = crate::node_config::EPOCH_MS + self.net.now_us / 1000;
         for host in &mut self.hosts {
+            let wall_ms = true_ms.saturating_add_signed(host.base_offset_ms);
+            host.latest_wall_ms = host.latest_wall_ms.max(wall_ms);
             host.base_offset_ms += by_ms;
             host.offset_ms += by_ms;
         }
@@ -336,6 +354,35 @@ impl World<'_> {
         if !self.may_harm(node) || !self.hosts[node].drive.rot(&mut chance) {
             self.fired[FaultClass::BitRot as usize] -= 1;
         }
+    }
+
+    /// Kills all nodes, and damages their files unless some data is lost already. From then on the log must keep every
+    /// committed entry, until something else is lost or an operator accepts a loss.
+    fn damage_logs(&mut self, is_fatal: bool) {
+        let is_sound = !self.lost && (0..self.hosts.len()).all(|id| self.is_intact(id));
+        (0..self.hosts.len()).for_each(|node| self.go_down(node, true));
+        let mut chance = self.disk_chance(0);
+        let mut drives = Vec::from_iter(self.hosts.iter_mut().map(|host| &mut host.drive));
+        if !is_sound || !damaged_logs::may_damage(&drives) {
+            self.fired[FaultClass::BitRot as usize] -= 1;
+            return;
+        }
+        let needs_operator = is_fatal || damaged_logs::have_quorum_keys(&drives);
+        if is_fatal {
+            damaged_logs::damage_all_copies(&mut drives, &mut chance);
+        } else {
+            damaged_logs::damage_some_copies(&mut drives, &mut chance);
+        }
+        let stops_voters = |fault: &Fault| {
+            use FaultKind::{BitRot, ColdRestart, DiskFull, Misdirected};
+            matches!(
+                fault.kind,
+                BitRot { .. } | ColdRestart { .. } | DiskFull { .. } | Misdirected { .. }
+            )
+        };
+        self.repairs_itself = !needs_operator && !self.case.faults.iter().any(stops_voters);
+        self.has_fatal_damage = is_fatal;
+        self.raft_log(0).keeps_entries = true;
     }
 
     /// Has a node check its files, if it is running.
@@ -549,6 +596,8 @@ impl World<'_> {
     pub(super) fn note_loss(&mut self, lost: bool, since_us: u64) {
         if lost {
             self.lost = true;
+            self.repairs_itself = false;
+            self.raft_logs.iter_mut().for_each(|log| log.keeps_entries = false);
             self.disaster_loss.on_loss(since_us);
             self.forget_majorities();
         }

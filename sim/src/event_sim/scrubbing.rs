@@ -12,7 +12,7 @@ const STEP_SIZE: u64 = 3000;
 impl Drive {
     /// Makes a whole pass over the files, and tells the node what it has found. Returns whether there was damage.
     pub(super) fn scrub(&mut self, node: &mut Node, now: Now) -> bool {
-        self.is_scrubbed = self.rotten.is_some();
+        self.is_scrubbed = !self.rotten.is_empty();
         let Some(finding) = self.find_damage(node) else { return false };
         node.handle_damage(now, &finding.to_string());
         true

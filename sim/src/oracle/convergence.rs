@@ -54,11 +54,22 @@ pub fn difference(replicas: &[(usize, Replica)], dbs: &[Db]) -> Option<Failure> 
     Some(failure)
 }
 
-/// Removes from `replicas` the tombstones of values that expired while the clocks were ahead, if no replica has a
-/// different record for the key. A node that still had such a tombstone when the clocks were set back must wait for the
-/// expiry time again before it removes it. Returns whether there were any.
-pub fn leave_out_early_remains(replicas: &mut [(usize, Replica)], wall_ms: u64) -> bool {
-    let is_early = |state: &State| state.is_over() && state.expires_at_ms > Some(wall_ms);
+/// Removes from `replicas` the records of values that expired while the clocks were ahead, if no replica has a
+/// different record for the key. A node that still had such a record when the clocks were set back must wait for the
+/// expiry time again before it removes it. `latest_ms` is the latest time that the clocks have shown. Returns whether
+/// there were any.
+pub fn leave_out_early_remains(
+    replicas: &mut [(usize, Replica)],
+    wall_ms: u64,
+    latest_ms: u64,
+) -> bool {
+    /// An expired value becomes a tombstone this much later.
+    const GRACE_MS: u64 = 60_000;
+    let is_early = |state: &State| {
+        state
+            .expires_at_ms
+            .is_some_and(|at| at > wall_ms && (state.is_over() || at + GRACE_MS <= latest_ms))
+    };
     let of = |key| replicas.iter().filter_map(move |(_, replica)| replica.records.get(key));
     let all = replicas.iter().flat_map(|(_, replica)| held(replica, &LEADERLESS));
     let early: Vec<DbKey> = all
@@ -103,13 +114,14 @@ mod tests {
             let mut one = replica(5, value);
             one.records.values_mut().for_each(|state| state.expires_at_ms = expires_at_ms);
             let mut replicas = [(0, one), (1, other), (2, Replica::default())];
-            leave_out_early_remains(&mut replicas, 100);
+            leave_out_early_remains(&mut replicas, 100, 60_101);
             difference(&replicas, &Db::ALL).is_some()
         };
         assert!(!differs(None, Some(101), Replica::default()));
         assert!(differs(None, Some(100), Replica::default()));
         assert!(differs(None, None, Replica::default()));
-        assert!(differs(Some("v1"), Some(101), Replica::default()));
+        assert!(!differs(Some("v1"), Some(101), Replica::default()));
+        assert!(differs(Some("v1"), Some(102), Replica::default()));
         assert!(differs(None, Some(101), replica(4, Some("v0"))));
     }
 

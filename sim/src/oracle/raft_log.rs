@@ -6,7 +6,8 @@
 //!   that has restarted or loaded a snapshot, equal those of a follower, which are a replay of the log.
 //! - The version of the committed tables never falls, and identifies their contents (I1).
 //! - The commit index never points at a piece of an incomplete large request.
-//! - Terms jump ahead, and committed entries may be lost, only in a disaster recovery start.
+//! - Terms jump ahead, and committed entries may be lost, only in a disaster recovery start. It must keep them too
+//!   if each has an intact copy, or if no operator has accepted a loss.
 
 use std::collections::BTreeMap;
 
@@ -43,6 +44,8 @@ pub struct RaftLog {
     /// Whether the term may jump by `LEAP`: the members have agreed on a disaster recovery start, or start from
     /// backups.
     may_leap: bool,
+    /// Whether even a disaster recovery start must keep the committed entries.
+    pub keeps_entries: bool,
     /// Whether the tables may have a following state and staged keys, which a replay leaves out.
     may_follow: bool,
 }
@@ -180,8 +183,10 @@ impl RaftLog {
                     term.0
                 )));
             }
-            (self.first_term, self.committed) = (term, BTreeMap::new());
-            return Ok(highest > 0);
+            if !self.keeps_entries {
+                (self.first_term, self.committed) = (term, BTreeMap::new());
+                return Ok(highest > 0);
+            }
         }
         let raft = node.raft();
         let Some((index, (of, _))) = self.committed.iter().rfind(|(_, (of, _))| *of < term) else {

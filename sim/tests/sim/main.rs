@@ -1,13 +1,13 @@
 //! Tests of the simulators.
 
 mod cases;
+mod damage;
 mod determinism;
 mod docs;
 mod following;
 mod kills;
 mod meter;
 mod page;
-mod scrubbing;
 mod search;
 mod shards;
 mod standby;

@@ -6,27 +6,33 @@ use sim::{
     runner::{Simulator, run_case},
 };
 
+/// Returns a case without faults, in which a client of one of three nodes increments a key at these times.
+pub(crate) fn counting_case(span_ms: u64, times_ms: impl IntoIterator<Item = u64>) -> Case {
+    let plain = r#"{"version": 1, "seed": 1, "config": {"nodes": 3, "clients": 1}}"#;
+    let mut case = Case::from_json(plain).expect("a case");
+    let step = |at_ms| {
+        let ops = vec![Op::Add { key: "n".to_owned(), by: 1 }];
+        Step { at_ms, client: 0, node: 0, fresh: false, ops, db: None, torn: None }
+    };
+    case.config.span_ms = span_ms;
+    case.workload.steps = times_ms.into_iter().map(step).collect();
+    case
+}
+
+/// Returns the oracle that fails with this planted bug, if any.
+pub(crate) fn oracle_with(case: &Case, bug: Option<Mutant>) -> Option<&'static str> {
+    plant(bug);
+    let failure = run_case(case, Simulator::Event, false).failure;
+    plant(None);
+    failure.map(|failure| failure.oracle)
+}
+
 #[test]
 fn a_node_that_refuses_for_ten_seconds_must_name_a_problem() {
-    let plain =
-        r#"{"version": 1, "seed": 1, "config": {"nodes": 3, "clients": 1, "span_ms": 20000}}"#;
-    let mut case = Case::from_json(plain).expect("a case");
+    let mut case = counting_case(20_000, (2000..20_000).step_by(1000));
     let kill =
         |node| Fault { when: When::At(3000), for_ms: 16_000, kind: FaultKind::Kill { node } };
     case.faults = vec![kill(1), kill(2)];
-    let step = |second: u64| Step {
-        at_ms: 1000 * second,
-        client: 0,
-        node: 0,
-        fresh: false,
-        ops: vec![Op::Add { key: "n".to_owned(), by: 1 }],
-        db: None,
-        torn: None,
-    };
-    case.workload.steps = (2..20).map(step).collect();
-    let oracle = || run_case(&case, Simulator::Event, false).failure.map(|it| it.oracle);
-    plant(Some(Mutant::HidesProblems));
-    let found = oracle();
-    plant(None);
-    assert_eq!((found, oracle()), (Some("status"), None));
+    let found = oracle_with(&case, Some(Mutant::HidesProblems));
+    assert_eq!((found, oracle_with(&case, None)), (Some("status"), None));
 }

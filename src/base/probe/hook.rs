@@ -125,6 +125,8 @@ named! {
         SnapshotInstalled => "snapshot_installed",
         /// A leader has read entries from its disk for a follower that is far behind.
         EntriesRead => "entries_read",
+        /// A member has continued its log with entries that damage had cut off.
+        EntriesMerged => "entries_merged",
         /// A candidate asks for votes.
         Stood => "prepare_sent",
         /// A vote is sent.

@@ -404,6 +404,179 @@ named! {
         IgnoresTermIds => "ignores_term_ids",
         /// L20: a member follows a leader whose log lacks its committed entries.
         FollowsDivergedLeader => "follows_diverged_leader",
+        /// L21: a disaster recovery start uses each log only up to its first damage.
+        DropsDetachedEntries => "drops_detached_entries",
+        /// L22: the members go on without an operator although entries are missing from the merged log.
+        StartsDespiteGap => "starts_despite_gap",
+        /// L22: a member whose last entries may be damaged vouches for the merged log.
+        TrustsUnknownEnd => "trusts_unknown_end",
+        /// S1: a shard serves slots that it has released.
+        ServesReleased => "serves_released",
+        /// S1: a shard flushes slots that it has released.
+        FlushesReleased => "flushes_released",
+        /// S1: a shard flushes slots that it was not asked to flush.
+        FlushesUnasked => "flushes_unasked",
+        /// S2: a leader announces slot owners that it has not committed.
+        TellsUncommittedOwners => "tells_uncommitted_owners",
+        /// S2: a node trusts the slot owners that it has received last, whatever their ownership numbers.
+        BelievesLastHint => "believes_last_hint",
+        /// S3: a shard is removed from the target assignment while another shard still follows an earlier target
+        /// assignment.
+        ForgetsShardEarly => "forgets_shard_early",
+        /// S3: a shard is removed from the target assignment while another one waits for it to confirm that slots have
+        /// arrived.
+        ForgetsAwaitedShard => "forgets_awaited_shard",
+        /// S3: a leader does not send its target assignment to a shard that follows an earlier one.
+        KeepsPlanToItself => "keeps_plan_to_itself",
+        /// A node connects under its own name to a joining cluster, which may already be a shard.
+        NamesItselfEarly => "names_itself_early",
+        /// A node keeps dialing the old addresses of a shard although it has received new ones.
+        KeepsStaleDial => "keeps_stale_dial",
+        /// S4: a leader reports that relayed writes were not executed, although they were.
+        ForgetsReceipts => "forgets_receipts",
+        /// S4: a leader reports that relayed writes were not executed, although it may lack their logged replies.
+        TrustsMissingReceipts => "trusts_missing_receipts",
+        /// S4: a leader still accepts requests from an earlier link of a relaying node.
+        KeepsEarlierLink => "keeps_earlier_link",
+        /// S4: a leader reports the outcome of relayed writes before it has committed its log.
+        AnswersInquiryEarly => "answers_inquiry_early",
+        /// S4: a leader answers a relayed read without confirming its leadership.
+        RelaysUnconfirmed => "relays_unconfirmed",
+        /// The leader of one of several shards accepts writes from its own members, although the shard is full.
+        LeadsWhenFull => "leads_when_full",
+        /// S6: a round of relayed requests starts while batches of the previous round are unanswered.
+        OverlapsRounds => "overlaps_rounds",
+        /// S6: a shard continues with a batch after it has refused one of its requests.
+        PassesRefused => "passes_refused",
+        /// S6: a request for several shards overtakes a forwarded write that is in doubt.
+        SplitsPastFence => "splits_past_fence",
+        /// WAIT counts the members of this shard for writes that went to another one.
+        WaitIgnoresRelayed => "wait_ignores_relayed",
+        /// S5: a shard reports that it owns slots before that is committed.
+        SaysOwnedEarly => "says_owned_early",
+        /// S5: a shard imports slots without first deleting the keys that it has in them.
+        ImportsOverLeftovers => "imports_over_leftovers",
+        /// S5: a shard deletes the keys that it is importing, as if they were leftovers.
+        ClearsArriving => "clears_arriving",
+        /// S5: a shard imports slots under an ownership number that it has already reached.
+        ImportsOverOwned => "imports_over_owned",
+        /// S5: a shard takes released slots back before it has dropped them.
+        ImportsOverReleased => "imports_over_released",
+        /// S5: a shard continues an import after a flush has deleted some of the keys.
+        ImportsOverFlush => "imports_over_flush",
+        /// S5: a shard continues to send keys that it has flushed.
+        MovesOverFlush => "moves_over_flush",
+        /// S5: a shard imports slots although it is full.
+        ImportsWhenFull => "imports_when_full",
+        /// S5: a shard treats a key that is absent from an imported slot as never written, so WATCH misses a change.
+        WatchesOverMoves => "watches_over_moves",
+        /// S5: with `--fsync everysec` a new shard state counts before it is synced.
+        LayoutNotSynced => "layout_not_synced",
+        /// S7: a new leader of shard 0 logs a user that an earlier leader has deleted.
+        RevivesUsers => "revives_users",
+        /// S7: a node accepts an older list of users from a member of its shard.
+        TakesOlderRoster => "takes_older_roster",
+        /// S7: a shard gets slots before all its members have the users.
+        JoinsWithoutUsers => "joins_without_users",
+        /// S7: connections that were admitted under the access rules of the empty cluster stay open.
+        KeepsOldLogins => "keeps_old_logins",
+        /// S7: a starting node admits clients before it has asked shard 0 for the users.
+        StartsWithOldUsers => "starts_with_old_users",
+        /// S7: a SCRIPT FLUSH that reaches a node late removes a script that was loaded there after the flush.
+        FlushesLaterLoad => "flushes_later_load",
+        /// S8: a member serves databases 1 and 2 for slots that are leaving.
+        ServesFrozen => "serves_frozen",
+        /// S8: an empty node ignores its peers' report that there are shards.
+        IgnoresShardsOfPeers => "ignores_shards_of_peers",
+        /// S8: a cluster agrees to become a shard while one of its members is unreachable.
+        JoinsWithoutMember => "joins_without_member",
+        /// S8: a cluster serves databases 1 and 2 until it has committed that it is a shard.
+        WritesWhileJoining => "writes_while_joining",
+        /// S8: a cluster gets slots although it accepted writes while it was agreeing to become a shard.
+        JoinsWithKeys => "joins_with_keys",
+        /// S9: an operation for this node's shard overtakes earlier ones of its client.
+        OvertakesErrands => "overtakes_errands",
+        /// S9: the serving node executes relayed writes however late they arrive.
+        HostsLate => "hosts_late",
+        /// S9: the serving node assigns versions below those that the origin node has received from that shard.
+        IgnoresClockOfGuest => "ignores_clock_of_guest",
+        /// S9: a relayed write is in doubt as soon as its link is lost.
+        DoubtsEarly => "doubts_early",
+        /// S10: a member reports its digest before it has durably recorded that the move is committed.
+        ForgetsFrozen => "forgets_frozen",
+        /// S10: a member reports its digest while operations of database 1 are in progress.
+        TellsUndrained => "tells_undrained",
+        /// S10: a member reports its digest before its peers have acknowledged its stream.
+        TellsBeforeStreams => "tells_before_streams",
+        /// S10: a leader does not wait for the digests of all members.
+        MovesWithoutAll => "moves_without_all",
+        /// S10: a leader reports that its members have the moved values as soon as it has written them itself.
+        TakesUnchecked => "takes_unchecked",
+        /// S10: a new leader ends an unfinished move by giving the slots away.
+        GivesUnready => "gives_unready",
+        /// S10: a shard keeps the keys of slots that have left it.
+        KeepsLeftovers => "keeps_leftovers",
+        /// S10: a member flushes a database while slots move.
+        FlushesMoving => "flushes_moving",
+        /// S10: a member flushes a database although it has received slots that the same request has flushed elsewhere.
+        FlushesLevelsTwice => "flushes_levels_twice",
+        /// S10: a leader lets slots move right after a flush.
+        MovesBehindFlush => "moves_behind_flush",
+        /// S11: after a disaster recovery start, a shard serves before it has compared its slots with the other shards.
+        ServesUnsure => "serves_unsure",
+        /// S11: a shard keeps serving although others know of later slot owners, or of a later target assignment.
+        IgnoresLaterOwners => "ignores_later_owners",
+        /// S11: a shard drops slots that no other shard has.
+        DropsUnclaimed => "drops_unclaimed",
+        /// S11: a shard does not report that it has lost slots.
+        HidesOrphans => "hides_orphans",
+        /// S11: a cluster without shard state serves all slots, although running shards list it as a shard.
+        IgnoresReminders => "ignores_reminders",
+        /// A leader sends other shards the Pub/Sub messages of entries that are not committed.
+        FeedsUncommitted => "feeds_uncommitted",
+        /// A leader that has discarded some Pub/Sub messages does not report the gap.
+        HidesFeedGap => "hides_feed_gap",
+        /// After a gap, a node confirms a subscription for which earlier Pub/Sub messages were held back.
+        ConfirmsBehindGap => "confirms_behind_gap",
+        /// A node keeps its subscribers although it is the only one that can't reach a shard.
+        StaysCutOff => "stays_cut_off",
+        /// A subscription is confirmed before the other shards know of it.
+        ConfirmsByOwnLog => "confirms_by_own_log",
+        /// Pub/Sub messages from a shard that already counts a subscription are delivered before that is confirmed.
+        PassesUnconfirmed => "passes_unconfirmed",
+        /// A subscription is confirmed while earlier Pub/Sub messages still wait for their slot's previous owner.
+        ConfirmsBeforeEarlier => "confirms_before_earlier",
+        /// A node accepts Pub/Sub chunks that a leader built without knowing of a subscription that is already
+        /// confirmed.
+        TakesEarlyPortions => "takes_early_portions",
+        /// Once a leader learns of an UNSUBSCRIBE, it sends no more messages of that channel, not even earlier ones.
+        UnsubscribesEarly => "unsubscribes_early",
+        /// The Pub/Sub messages of a slot's new owner don't wait for those of the previous owner.
+        OvertakesLastOwner => "overtakes_last_owner",
+        /// A node stops listening to a removed shard before it has all of that shard's Pub/Sub messages.
+        DropsLastMessages => "drops_last_messages",
+        /// A node reports no Pub/Sub gap when slots have come from a shard to which it has never listened.
+        SkipsUnknownOwner => "skips_unknown_owner",
+        /// A shard without slots publishes the messages of scripts without keys itself.
+        PublishesWithoutSlots => "publishes_without_slots",
+        /// A transaction that subscribes loses the messages that came from another shard before its place in the log.
+        DropsHeldMessages => "drops_held_messages",
+        /// A transaction that subscribes gets the messages of its slot's previous owner, although they precede it.
+        IgnoresRelease => "ignores_release",
+        /// Clients that cache keys are not told that another shard's leader is lost, and with it the list of their
+        /// keys.
+        CachesOverFailover => "caches_over_failover",
+        /// Clients that cache keys are not told that slots are released.
+        CachesReleased => "caches_released",
+        /// Clients that cache keys are not told that their empty cluster has become a shard.
+        CachesEmptyCluster => "caches_empty_cluster",
+        /// Clients that cache keys are not told when a leader learns of their prefixes late.
+        TrustsLatePrefixes => "trusts_late_prefixes",
+        /// A leader stops tracking a key that a script has read, at the request of a node that does not know of that
+        /// read yet.
+        ForgetsScriptReads => "forgets_script_reads",
+        /// A client that caches keys is not told to drop a relayed reply for whose keys it will get no invalidations.
+        TrustsRelayedReads => "trusts_relayed_reads",
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     bootstrap::Bootstrap,
-    disaster::{self, Disaster, Phase},
+    disaster::{self, Disaster, DisasterKind, Logs, Phase},
     identity::Identity,
     membership::Membership,
     peers::{NotVoting, Output, Peer, Peers, Report},
@@ -41,6 +41,7 @@ pub struct Cluster {
     rollback: RollbackCheck,
     recovery: Recovery,
     disaster: Disaster,
+    pub(crate) logs: Logs,
     pub(crate) backup_guard: BackupGuard,
     pub(crate) identity: Identity,
     pub(crate) membership: Membership,
@@ -74,6 +75,7 @@ impl Cluster {
             rollback: RollbackCheck::default(),
             recovery: Recovery::default(),
             disaster: Disaster::default(),
+            logs: Logs::default(),
             backup_guard: BackupGuard::default(),
             identity: Identity::default(),
             membership: Membership::default(),
@@ -224,14 +226,14 @@ impl Cluster {
             .is_some_and(|until| until <= now || !self.rollback.is_needed() || have_answered())
     }
 
-    /// Starts voting, after [`Cluster::may_start_voting`]. Returns whether that completes a disaster recovery start, in
-    /// which data may have been lost. [`Cluster::announce_vote`] must follow.
-    pub fn start_voting(&mut self) -> bool {
-        let is_after_disaster = self.disaster.may_lose_data();
+    /// Starts voting, after [`Cluster::may_start_voting`]. Returns the disaster recovery start that this completes, if
+    /// any. [`Cluster::announce_vote`] must follow.
+    pub fn start_voting(&mut self) -> Option<DisasterKind> {
+        let disaster = self.disaster.kind();
         self.maybe_choose_identity();
         self.backup_guard.lift();
         self.advance(Event::Checked);
-        is_after_disaster
+        disaster
     }
 
     /// Tells all members that this node votes.
@@ -313,6 +315,36 @@ impl Cluster {
             .then_some(is_bootstrap)
     }
 
+    /// Whether this node should give up its vote, because damage has left too few voters for a recovery. A member
+    /// without data rules that out: it may only have the wrong directory, and the right one would end the outage.
+    #[must_use]
+    pub fn blocks_repair(&self) -> bool {
+        let (intact, _, needed) = disaster::intact_voters(&self.peers, true);
+        let is_repairing =
+            |peer: &Peer| matches!(peer.reason, Some(NotVoting::Damaged | NotVoting::Intact));
+        self.votes()
+            && intact < needed
+            && self.peers.iter().all(|peer| peer.votes || peer.is_waiting())
+            && self.peers.iter().any(is_repairing)
+            && disaster::blockers(&self.peers, None, true).is_empty()
+    }
+
+    /// Whether the members should merge their logs: all wait for a disaster recovery start, and some may have damage.
+    /// [`Cluster::set_logs`] must then be called before [`Cluster::run_disaster_start`].
+    #[must_use]
+    pub fn merges_logs(&self) -> bool {
+        let mut reasons = self.peers.reasons(self.status.reason());
+        self.status.reason().is_some()
+            && self.is_waiting()
+            && self.peers.members.len() > 1
+            && self.peers.all_wait()
+            && reasons.any(|(_, why)| matches!(why, NotVoting::Damaged | NotVoting::Requested))
+    }
+
+    pub fn set_logs(&mut self, logs: Logs) {
+        self.logs = logs;
+    }
+
     /// Reports that all databases are merged, in a disaster recovery start or a bootstrap from restored data.
     pub fn handle_merged(&mut self, is_bootstrap: bool, batch: Batch) {
         if is_bootstrap {
@@ -327,12 +359,16 @@ impl Cluster {
 
     /// Takes the coordinator's next step of a disaster recovery start. Returns whether the start is decided.
     fn coordinate(&mut self, own: NotVoting, rng: &mut Rng) -> bool {
-        let all_wait = self.peers.iter().all(|peer| peer.is_waiting() && !peer.claims_vote);
-        if !all_wait || !disaster::blockers(&self.peers, Some(own)).is_empty() {
+        // The result of the merge holds for the whole attempt, which ends if a member restarts.
+        let has_begun = self.disaster.is_coordinating();
+        let is_merging = !has_begun && self.logs == Logs::Merging;
+        let blockers =
+            disaster::blockers(&self.peers, Some(own), has_begun || self.logs == Logs::Complete);
+        if !self.peers.all_wait() || is_merging || !blockers.is_empty() {
             self.disaster.abort_round();
             return false;
         }
-        if !self.disaster.is_coordinating() {
+        if !has_begun {
             self.disaster.begin_round(&mut self.peers, rng.bits(), self.bootstrap.directory_id());
             self.recovery.restart(&mut self.peers, rng);
         }
@@ -676,12 +712,14 @@ impl Cluster {
         self.peers.those(|peer| applies && peer.votes && !peer.voted_at_hello)
     }
 
-    /// Whether no member votes, and each only because a power failure may have lost its unsynced writes.
+    /// Whether a disaster recovery start keeps every write that was synced: the members have only had a power failure,
+    /// or have repaired their logs.
     #[must_use]
     pub fn all_have_what_was_synced(&self) -> bool {
         let reasons = self.peers.reasons(self.status.reason());
-        reasons.filter(|(_, why)| *why == NotVoting::UnsyncedTail).count()
-            == self.peers.members.len()
+        self.disaster.kind() == Some(DisasterKind::Lossless)
+            || reasons.filter(|(_, why)| *why == NotVoting::UnsyncedTail).count()
+                == self.peers.members.len()
     }
 
     /// Whether this incarnation of a member is known to have ended with a possible data loss.

@@ -3,11 +3,11 @@
 
 use crate::{
     cluster::Cluster,
-    disaster,
-    peers::{NotVoting, Output, Peer},
+    disaster::{self, Logs},
+    peers::{NotVoting, Output},
     status::Status,
 };
-use base::{members::Votes, protocol::Protocol, record::NodeId};
+use base::{protocol::Protocol, record::NodeId};
 use net::wire::{Greeting, Hello, PROTOCOL};
 
 /// A node that has sent a hello.
@@ -163,15 +163,8 @@ impl Cluster {
     fn too_many_losses(&self) -> Option<String> {
         let (peers, own) = (&self.peers, self.status().reason());
         let (voters, count, _) = peers.quorums.tally(peers.those(|peer| peer.votes));
-        let lost = peers
-            .those(Peer::is_waiting)
-            .with(Votes::from_iter((!self.votes()).then(|| peers.me())));
-        // During a membership change, the new voter set counts if too few of its members have kept their data, and
-        // otherwise the old set.
-        let (intact, all, _) = peers.quorums.tally(peers.quorums.voters().without(lost));
-        // In a cluster of two, either member has everything that is committed (L11).
-        let needed_of = |count: usize| if count == 2 { 1 } else { count / 2 + 1 };
-        let (needed, is_stuck) = (needed_of(count), intact < needed_of(all));
+        let (intact, all, needed_of_all) = disaster::intact_voters(peers, self.votes());
+        let (needed, is_stuck) = (disaster::needed_of(count), intact < needed_of_all);
         let is_affected = if self.votes() {
             is_stuck
         } else {
@@ -207,14 +200,18 @@ impl Cluster {
                  restart: quorate members rescue"
             ));
         }
-        let advice = disaster::blockers(peers, own)
-            .into_iter()
-            .map(|(member, why)| self.advice(member, why));
+        let missing = match &self.logs {
+            Logs::Merging => return Some(format!("{stuck}; they are merging their logs")),
+            Logs::Incomplete(missing) => format!("{missing}; "),
+            Logs::Complete | Logs::Unmerged => String::new(),
+        };
+        let blockers = disaster::blockers(peers, own, self.logs == Logs::Complete);
+        let advice = blockers.into_iter().map(|(member, why)| self.advice(member, why));
         match Vec::from_iter(advice).join("; ") {
             advice if advice.is_empty() => {
                 Some(format!("{stuck}; a disaster recovery start is under way"))
             }
-            advice => Some(format!("{stuck}; a disaster recovery start waits: {advice}")),
+            advice => Some(format!("{stuck}; {missing}a disaster recovery start waits: {advice}")),
         }
     }
 
@@ -231,7 +228,7 @@ impl Cluster {
                  move the files of the others aside; --cold-start on those goes on from their \
                  strong databases instead, and merges databases 1 and 2)"
             ),
-            NotVoting::Damaged | NotVoting::UnsyncedTail | NotVoting::Requested => {
+            _ => {
                 format!(
                     "{name} was repaired (restart it with --cold-start to go on without what it lost)"
                 )

@@ -5,7 +5,8 @@
 //! at once, that never happens: the cluster is safe, but stuck. In that case *all* N members merge their disks while
 //! none of them votes. The strong databases then continue from the most up-to-date log (L12). Acknowledged writes that
 //! are on no disk are lost, and deletions that are on no disk are undone, so this needs consent. Choosing `everysec`
-//! counts as consent to losing unsynced writes in a power failure. Any other loss needs an operator's approval.
+//! counts as consent to losing unsynced writes in a power failure. Damage needs none if the members have merged their
+//! logs, and have found every acknowledged write ([`Logs`]). Any other loss needs an operator's approval.
 //!
 //! The first member coordinates three steps:
 //!
@@ -22,7 +23,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     bootstrap,
-    peers::{NotVoting, Peers},
+    peers::{NotVoting, Peer, Peers},
 };
 use base::{
     members::Votes,
@@ -39,6 +40,27 @@ pub(crate) struct Disaster {
     round: Option<Round>,
 }
 
+/// How far the members are with merging their damaged Raft logs, which precedes an attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Logs {
+    #[default]
+    Unmerged,
+    Merging,
+    /// Acknowledged writes may be missing. The text says which.
+    Incomplete(String),
+    Complete,
+}
+
+/// What a disaster recovery start can have lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum DisasterKind {
+    /// The start is the cluster's bootstrap, from restored data.
+    Bootstrap,
+    /// The members were only damaged, and have found every acknowledged write.
+    Lossless,
+    Lossy,
+}
+
 /// This node's state as a participant in an attempt.
 #[derive(Clone, Debug, Hash)]
 struct Participation {
@@ -46,8 +68,7 @@ struct Participation {
     /// The encoded directory ids of all members.
     directory_ids: Vec<u8>,
     phase: Phase,
-    /// Whether this is the cluster's bootstrap, from restored data.
-    is_bootstrap: bool,
+    kind: DisasterKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -137,9 +158,8 @@ impl Disaster {
             .is_some_and(|part| part.phase == Phase::Paused && part.nonce == nonce)
     }
 
-    /// Whether this node takes part in an attempt that may lose data.
-    pub(crate) fn may_lose_data(&self) -> bool {
-        self.participation.as_ref().is_some_and(|part| !part.is_bootstrap)
+    pub(crate) fn kind(&self) -> Option<DisasterKind> {
+        self.participation.as_ref().map(|part| part.kind)
     }
 
     pub(crate) fn directory_ids(&self) -> &[u8] {
@@ -152,14 +172,21 @@ impl Disaster {
             nonce,
             directory_ids: Vec::new(),
             phase: Phase::Paused,
-            is_bootstrap: false,
+            kind: DisasterKind::Lossy,
         });
     }
 
     pub(crate) fn merge(&mut self, peers: &Peers, own: NotVoting, directory_ids: Vec<u8>) {
         reached(Hook::DisasterStartBegun);
+        // Damaged members have no consent, so the coordinator must have found the logs complete.
+        let is_lossless = peers.reasons(Some(own)).count() == peers.members.len()
+            && peers
+                .reasons(Some(own))
+                .all(|(_, why)| matches!(why, NotVoting::Damaged | NotVoting::Intact));
         if is_restore(peers, Some(own)) {
             tracing::info!("the cluster forms from restored data: merging what all nodes have");
+        } else if is_lossless {
+            tracing::info!("the members have repaired their logs from each other");
         } else {
             let count = peers.members.len();
             tracing::warn!(
@@ -169,6 +196,7 @@ impl Disaster {
         if let Some(part) = &mut self.participation {
             part.directory_ids = directory_ids;
             part.phase = Phase::Merging;
+            part.kind = if is_lossless { DisasterKind::Lossless } else { DisasterKind::Lossy };
         }
     }
 
@@ -176,7 +204,9 @@ impl Disaster {
     pub(crate) const fn on_merged(&mut self, batch: Batch, is_bootstrap: bool) {
         if let Some(part) = &mut self.participation {
             part.phase = Phase::Logging(batch);
-            part.is_bootstrap = is_bootstrap;
+            if is_bootstrap {
+                part.kind = DisasterKind::Bootstrap;
+            }
         }
     }
 
@@ -216,16 +246,33 @@ pub(crate) fn is_restore(peers: &Peers, own: Option<NotVoting>) -> bool {
         && peers.iter().all(|peer| !peer.claims_vote && !peer.votes)
 }
 
+/// Returns how many voters have not reported a loss, how many there are, and how many of them a recovery needs. During
+/// a membership change that is for the new voters if too few of them have kept their data, and otherwise for the old.
+pub(crate) fn intact_voters(peers: &Peers, votes: bool) -> (usize, usize, usize) {
+    let lost = peers.those(Peer::is_waiting).with(Votes::from_iter((!votes).then(|| peers.me())));
+    let (intact, all, _) = peers.quorums.tally(peers.quorums.voters().without(lost));
+    (intact, all, needed_of(all))
+}
+
+/// Returns how many of `count` voters a recovery needs. Of two, either has everything that is committed (L11).
+pub(crate) const fn needed_of(count: usize) -> usize {
+    if count == 2 { 1 } else { count / 2 + 1 }
+}
+
 /// Returns the voters, this node included, whose data keeps an attempt from starting without an operator's consent.
-pub(crate) fn blockers(peers: &Peers, own: Option<NotVoting>) -> Vec<(NodeId, NotVoting)> {
+pub(crate) fn blockers(
+    peers: &Peers,
+    own: Option<NotVoting>,
+    are_logs_complete: bool,
+) -> Vec<(NodeId, NotVoting)> {
     let has_consent =
         peers.reasons(own).any(|(_, why)| why == NotVoting::Requested) || is_restore(peers, own);
     let all_are_empty = peers.reasons(own).all(|(_, why)| why == NotVoting::Empty);
     let blocks = |why| match why {
-        NotVoting::Damaged => peers.members.len() > 1,
+        NotVoting::Damaged => peers.members.len() > 1 && !are_logs_complete,
         NotVoting::Empty => all_are_empty || !has_consent,
         NotVoting::Restored => !has_consent,
-        NotVoting::UnsyncedTail | NotVoting::Requested => false,
+        NotVoting::UnsyncedTail | NotVoting::Requested | NotVoting::Intact => false,
     };
     peers
         .reasons(own)

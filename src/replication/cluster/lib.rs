@@ -32,6 +32,7 @@
 pub use changes::{Objection, Pending, Progress};
 pub use cluster::{Cluster, IdentityError};
 pub use diagnosis::Caller;
+pub use disaster::{DisasterKind, Logs};
 pub use peers::{NotVoting, Output, Peer, Report};
 pub use rollback::Rollback;
 pub use startup::Startup;

@@ -21,6 +21,8 @@ pub enum NotVoting {
     Requested = 4,
     /// The node's data comes from a backup, and predates the bootstrap of the cluster.
     Restored = 5,
+    /// The node has lost nothing, and has given up its vote so that damaged members can recover.
+    Intact = 6,
 }
 
 /// What the owner of a [`Cluster`](crate::Cluster) has to do.
@@ -90,7 +92,8 @@ pub(crate) struct Peers {
 impl NotVoting {
     #[must_use]
     pub fn decode(number: u8) -> Option<Self> {
-        let all = [Self::Damaged, Self::Empty, Self::UnsyncedTail, Self::Requested, Self::Restored];
+        use NotVoting::{Damaged, Empty, Intact, Requested, Restored, UnsyncedTail};
+        let all = [Damaged, Empty, UnsyncedTail, Requested, Restored, Intact];
         all.into_iter().find(|why| *why as u8 == number)
     }
 }
@@ -194,6 +197,11 @@ impl Peers {
     /// Returns this node and the connected peers.
     pub(crate) fn reachable(&self) -> Votes {
         self.those(|peer| peer.is_connected).with(Votes::from_iter([self.me()]))
+    }
+
+    /// Whether every peer is connected, and has reported why it does not vote.
+    pub(crate) fn all_wait(&self) -> bool {
+        self.iter().all(|peer| peer.is_waiting() && !peer.claims_vote)
     }
 
     /// Returns the members that don't vote, as far as they have reported why. `own` is this node's reason.

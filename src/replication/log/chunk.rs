@@ -2,10 +2,11 @@
 
 use super::{
     disk::{Disk, DiskError},
-    frame::Seq,
+    frame::{LAST, Seq},
     frame_reader::{FrameReader, Step},
     header::{HEADER_SIZE, Header, Kind},
     kept,
+    scan::Files,
 };
 
 /// A position between two frames. The default is the start of the oldest segment, whichever that is.
@@ -27,6 +28,8 @@ enum Scope {
     Kept,
     /// Like `Kept`, but the cursor stands for the start of the segment before its own.
     Previous,
+    /// The newest checkpoint, and no segment.
+    Checkpoint,
 }
 
 /// The entries of some consecutive frames, and the position after them.
@@ -40,6 +43,9 @@ pub struct Chunk {
 impl Cursor {
     /// The start of the newest segment. Cursors that derive from this one also read the old segments.
     pub const NEWEST: Self = Self::start_of(Seq(u64::MAX), Scope::Previous);
+
+    /// The start of the newest checkpoint, which must not be replaced while it is read.
+    pub const CHECKPOINT: Self = Self::start_of(Seq(1), Scope::Checkpoint);
 
     /// Returns the start of the segment before this one. If there is none, the chunk is empty and ends at that cursor.
     #[must_use]
@@ -64,9 +70,14 @@ impl Cursor {
 /// # Errors
 /// If a file can't be read, or a segment other than the last one is damaged.
 pub fn read_chunk<D: Disk>(disk: &mut D, from: Cursor, size: usize) -> Result<Chunk, DiskError> {
-    if from.scope != Scope::Current {
-        return read_kept(disk, from, size);
+    match from.scope {
+        Scope::Current => read_current(disk, from, size),
+        Scope::Kept | Scope::Previous => read_kept(disk, from, size),
+        Scope::Checkpoint => read_checkpoint(disk, from, size),
     }
+}
+
+fn read_current<D: Disk>(disk: &mut D, from: Cursor, size: usize) -> Result<Chunk, DiskError> {
     let names = disk.names()?;
     let files = names.iter().filter_map(|name| Kind::of(name));
     let segments = files.filter(|(kind, first)| *kind == Kind::Segment && *first >= from.segment);
@@ -78,7 +89,7 @@ pub fn read_chunk<D: Disk>(disk: &mut D, from: Cursor, size: usize) -> Result<Ch
         if segment != from.segment {
             chunk.end = Cursor::start_of(segment, Scope::Current);
         }
-        read_segment(disk, &mut chunk, size)?;
+        read_file(disk, Kind::Segment, &mut chunk, size)?;
         if chunk.entries.len() >= size {
             break;
         }
@@ -94,7 +105,7 @@ fn read_kept<D: Disk>(disk: &mut D, from: Cursor, size: usize) -> Result<Chunk, 
     if from.scope == Scope::Previous {
         if let Some(segment) = segments.rfind(|segment| *segment < from.segment) {
             chunk.end = Cursor::start_of(segment, Scope::Kept);
-            read_segment(disk, &mut chunk, size)?;
+            read_file(disk, Kind::Segment, &mut chunk, size)?;
         }
         return Ok(chunk);
     }
@@ -102,7 +113,7 @@ fn read_kept<D: Disk>(disk: &mut D, from: Cursor, size: usize) -> Result<Chunk, 
         if segment != from.segment {
             chunk.end = Cursor::start_of(segment, Scope::Kept);
         }
-        read_segment(disk, &mut chunk, size)?;
+        read_file(disk, Kind::Segment, &mut chunk, size)?;
         if !chunk.entries.is_empty() {
             break;
         }
@@ -110,18 +121,34 @@ fn read_kept<D: Disk>(disk: &mut D, from: Cursor, size: usize) -> Result<Chunk, 
     Ok(chunk)
 }
 
-/// Adds frames of one segment to `chunk`, until it has `size` bytes. Reading also stops at the end of the file, at
+fn read_checkpoint<D: Disk>(disk: &mut D, from: Cursor, size: usize) -> Result<Chunk, DiskError> {
+    let mut chunk = Chunk { entries: Vec::new(), end: from };
+    if let Some(newest) = Files::<D::File>::of(&disk.names()?, false).checkpoints.last() {
+        chunk.end.segment = newest.first;
+        read_file(disk, Kind::Checkpoint, &mut chunk, size)?;
+    }
+    Ok(chunk)
+}
+
+/// Adds frames of one file to `chunk`, until it has `size` bytes. Reading also stops at the end of the file, at
 /// padding, or at a frame that is still being written.
-fn read_segment<D: Disk>(disk: &mut D, chunk: &mut Chunk, size: usize) -> Result<(), DiskError> {
+fn read_file<D: Disk>(
+    disk: &mut D,
+    kind: Kind,
+    chunk: &mut Chunk,
+    size: usize,
+) -> Result<(), DiskError> {
     let Cursor { segment, offset, next, scope } = chunk.end;
-    let (file, mut bytes) = (kept::open(disk, Kind::Segment, segment)?, [0; HEADER_SIZE]);
+    let (file, mut bytes) = (kept::open(disk, kind, segment)?, [0; HEADER_SIZE]);
     let count = disk.read(&file, 0, &mut bytes)?;
-    let header = Header::decode(Kind::Segment, bytes.get(..count).unwrap_or_default());
+    let header = Header::decode(kind, bytes.get(..count).unwrap_or_default());
     let Some(header) = header else { return Ok(()) };
     let file_size = disk.size(&file)?;
-    let mut frames = FrameReader::new(Kind::Segment, file, file_size, offset, next);
+    let mut frames = FrameReader::new(kind, file, file_size, offset, next);
     frames.set_seed(header.seed());
-    while chunk.entries.len() < size && matches!(frames.step(disk)?, Step::Frame(_)) {
+    while chunk.entries.len() < size
+        && matches!(frames.step(disk)?, Step::Frame(head) if head.mark != Seq(LAST))
+    {
         chunk.entries.extend_from_slice(frames.payload());
     }
     chunk.end = Cursor { segment, offset: frames.at(), next: frames.next(), scope };

@@ -14,6 +14,7 @@
 //!                9 watermark  hybrid logical clock u64, incarnations, u64 each
 //!               10 configuration  ballot u64, the encoded configuration
 //!               11 strong     a part of the Raft log or of a snapshot of the strong databases
+//!                3 gap        0x676170 u64
 //!                8 protocol   32768 + member u16, version u64
 //!                5 cluster    17 zeros, 1 u8, identity u64
 //!                5 peer log   17 zeros, 2 u8, member u16, incarnation u64, frame u64
@@ -61,6 +62,8 @@ const PEER_LOG_NOTE: u8 = 2;
 /// `Entry::Horizon` is encoded as a `DROP` of no version in this database rather than as another subtype, because
 /// releases of protocol 11 reject unknown subtypes.
 const HORIZON_DB: Db = Db::QUORUM;
+/// `Entry::Gap` is encoded as this bound. It is a clock reading of 1970, so it means nothing to earlier releases.
+const GAP_BOUND: u64 = 0x67_6170;
 /// Maximum bytes of a list with a u64 for each member id.
 const MEMBERS_SIZE_MAX: usize = IDS_MAX * 8;
 
@@ -106,6 +109,8 @@ pub enum Entry<'a> {
         /// A u64 for each member id; at most [`IDS_MAX`].
         directory_ids: &'a [u8],
     },
+    /// Entries may be missing here, because frames were damaged or lost.
+    Gap,
     /// The horizon: tombstones up to `hlc` are removed although some members were unreachable. Only a cluster that has
     /// done so, or tried to, has such entries. The last one counts.
     Horizon {
@@ -173,6 +178,7 @@ impl<'a> Entry<'a> {
             Self::Drop { db, key, version } => (DROP, body.db(db).version(version).rest(key)),
             Self::Flush { db, version } => (FLUSH, body.db(db).version(version)),
             Self::Formed { directory_ids } => (FORMED, body.rest(directory_ids)),
+            Self::Gap => (BOUND, body.u64(GAP_BOUND)),
             Self::Horizon { hlc, awaited, needed, prepared, coordinators } => {
                 let body = body.db(HORIZON_DB).version(Version::NONE);
                 (DROP, body.u64(hlc).u64(awaited).u64(needed).u64(prepared).u64(coordinators))
@@ -265,7 +271,10 @@ impl<'a> Entry<'a> {
             |list: &&[u8]| list.len() <= MEMBERS_SIZE_MAX && list.len().is_multiple_of(8);
         Some(match kind {
             FLUSH => Self::Flush { db: fields.db()?, version: fields.version()? },
-            BOUND => Self::Bound { hlc: fields.u64()? },
+            BOUND => match fields.u64()? {
+                GAP_BOUND => Self::Gap,
+                hlc => Self::Bound { hlc },
+            },
             STRONG => Self::Strong(fields.rest()?),
             PROMISE => Self::Promise {
                 ballot: fields.ballot()?,
@@ -392,6 +401,7 @@ mod tests {
             Entry::Watermark { hlc: 0, incarnations: &[] },
             Entry::Formed { directory_ids: &[] },
             Entry::Strong(b"a part"),
+            Entry::Gap,
             Entry::Horizon { hlc: 1, awaited: 2, needed: 3, prepared: 4, coordinators: 5 },
             Entry::Protocol { member: NodeId(2), version: 10 },
             Entry::Cluster { identity: ClusterIdentity::of(&[7, 8]) },

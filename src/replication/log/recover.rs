@@ -8,7 +8,7 @@
 //!
 //! Opening can be interrupted at any point, and the next attempt starts over.
 
-use std::{collections::BTreeSet, fmt};
+use std::{cell::Cell, collections::BTreeSet, fmt};
 
 use super::{
     append::Appender,
@@ -440,7 +440,8 @@ fn repair<D: Disk>(
     Ok(Some(Salvaged { findings, findings_more, aside, records, bytes }))
 }
 
-/// Writes the new checkpoint. Returns its number of entries, its size in bytes and its start.
+/// Writes the new checkpoint, with an [`Entry::Gap`] wherever something is missing. Returns its number of other
+/// entries, its size in bytes and its start.
 fn salvage<D: Disk>(
     disk: &mut D,
     owner: Owner,
@@ -453,9 +454,22 @@ fn salvage<D: Disk>(
     let newest = files.checkpoints.last().map_or(Seq(0), |checkpoint| checkpoint.first);
     let next = next.max(newest.next());
     let mut writer = CheckpointWriter::begin(disk, owner, next)?;
-    Scan::run(disk, owner, files, &mut |disk, entry| writer.push(disk, entry), &mut |_| {})?;
-    let saved = writer.complete(disk)?;
-    Ok((saved.records, saved.bytes, next))
+    let (found, mut marked) = (Cell::new(0), 0);
+    let count_findings = |scan: &Scan| {
+        found.set(scan.findings_count());
+        true
+    };
+    let mut copy = |disk: &mut D, entry: Entry<'_>| {
+        if std::mem::replace(&mut marked, found.get()) < found.get() {
+            writer.push(disk, Entry::Gap)?;
+        }
+        writer.push(disk, entry)
+    };
+    let scan = Scan::run_while(disk, owner, files, &mut copy, &mut |_| {}, &count_findings)?;
+    if marked < scan.findings_count() {
+        writer.push(disk, Entry::Gap)?;
+    }
+    Ok((scan.entries, writer.complete(disk)?.bytes, next))
 }
 
 fn set_aside<D: Disk>(

@@ -292,6 +292,10 @@ impl Scan {
         Ok(found)
     }
 
+    pub(super) const fn findings_count(&self) -> u64 {
+        self.findings.len() as u64 + self.findings_more
+    }
+
     /// Returns the first finding that a repair can't fix.
     pub(super) fn refusal(&self) -> Option<&Finding> {
         self.findings.iter().find(|finding| !finding.fault.is_damage())

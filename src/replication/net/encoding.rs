@@ -12,7 +12,7 @@ use base::{
     shards::{self, Holding, Move, ShardId, SlotSet, Slots, TargetAssignment},
     time::{Instant, Millis},
 };
-use raft::{Index, Term};
+use raft::{Index, Position, Term};
 
 /// One way to encode values of type `T`, which may borrow from input that lives for `'a`.
 pub trait Encoding<'a, T> {
@@ -91,6 +91,9 @@ encodings! {
     Instant as Plain: |time, out| out.u64(time.as_micros()), |fields| fields.u64().map(Instant::from_micros);
     Millis as Plain: |span, out| out.u64(span.0), |fields| fields.u64().map(Millis);
     NodeId as Plain: |id, out| out.node(*id), |fields| fields.node();
+    Position as Plain:
+        |at, out| out.u64(at.term.0).u64(at.index.0),
+        |fields| Some(Position { term: Term(fields.u64()?), index: Index(fields.u64()?) });
     ShardId as Plain: |id, out| out.u16(id.0), |fields| fields.u16().map(ShardId);
     Term as Plain: |term, out| out.u64(term.0), |fields| fields.u64().map(Term);
     Version as Plain: |version, out| out.version(*version), |fields| fields.version();

@@ -17,7 +17,7 @@
 //! From the thesis the crate also has pre-vote, check-quorum, ReadIndex, leadership transfer, learners and joint
 //! consensus, and the leader writes to its own disk while it sends. Beyond the thesis, a member may lose its disk: see
 //! [`DataLoss`]. No read depends on a clock, unless the application asks for a [lease](Raft::set_lease). Comments cite
-//! the rules L1 to L20 of `docs/internals`.
+//! the rules L1 to L22 of `docs/internals`.
 //!
 //! Deliberately left out: the contents of snapshots, which the application transfers, and any membership change that
 //! the application did not propose.

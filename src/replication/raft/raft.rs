@@ -6,7 +6,7 @@ use crate::{
     bytes::Bytes,
     candidate::Candidate,
     embargo::Embargo,
-    entry::{DataLoss, Index, Payload, Position, Record, Snapshot, Term},
+    entry::{DataLoss, Entry, Index, Payload, Position, Record, Snapshot, Term},
     follower::Follower,
     leader::{Leader, Refused},
     lease,
@@ -388,6 +388,51 @@ impl Raft {
         if self.is_started {
             self.follow(now, self.local.promise.term, rng);
         }
+    }
+}
+
+/// The merge of damaged logs (L21).
+impl Raft {
+    /// Whether this member may take entries from another that does not lead. Nobody relies on the entries of a
+    /// recovering member, so it can replace them.
+    #[must_use]
+    pub fn may_extend(&self) -> bool {
+        self.is_started
+            && self.local.is_recovering()
+            && self.local.fitness != Fitness::Void
+            && self.leader().is_none()
+    }
+
+    /// Returns the last entry of this log that is neither after `position`, nor of a later term, nor before the commit
+    /// index.
+    #[must_use]
+    pub fn last_within(&self, position: Position) -> Option<Position> {
+        let log = &self.local.log;
+        let index = log.last_within(position.index, position.term);
+        let is_within = |own: &Position| own.term <= position.term && own.index <= position.index;
+        log.position(index).filter(|own| is_within(own) && own.index >= log.commit())
+    }
+
+    /// Replaces the entries after `previous` by those that follow it in a more up-to-date log, which is committed up to
+    /// `commit`. Does nothing unless this member [may](Raft::may_extend), and has `previous`.
+    pub fn extend(
+        &mut self,
+        now: Instant,
+        previous: Position,
+        entries: Vec<Entry>,
+        commit: Index,
+        rng: &mut Rng,
+    ) {
+        if !self.may_extend() || self.last_within(previous) != Some(previous) {
+            return;
+        }
+        let log = &mut self.local.log;
+        log.truncate(previous.index);
+        entries.into_iter().for_each(|entry| _ = log.push(entry));
+        let last = log.last();
+        log.commit_to(commit.min(last.index));
+        self.local.update_voters();
+        self.follow(now, last.term, rng);
     }
 }
 

@@ -77,7 +77,7 @@ pub use crate::{
         timeline::{CommittedEntry, HistoryError, Point, Recovered, Span, Timeline, Walked},
     },
     leader::{origins::Response, slow_commands::SlowCommands},
-    message::{BlockProgress, COMPARES_TERMS, ReplyList, name_of_message},
+    message::{BlockProgress, COMPARES_TERMS, MERGES_LOGS, ReplyList, name_of_message},
     pubsub::{
         backlog::{Backlog, Released, Succession, notes_in},
         events::{Address, CommittedEvent, CommittedEvents},
@@ -86,7 +86,11 @@ pub use crate::{
         subscriptions::Subscriptions,
     },
     replication::changes_between,
-    replication::{log_reader::LogRead, raft_log::TIME_AHEAD_MAX_MS},
+    replication::{
+        log_reader::LogRead,
+        merge::{Merged, Participant},
+        raft_log::TIME_AHEAD_MAX_MS,
+    },
     request_id::{OriginId, RequestId, Sender},
     shard::{
         rollback::{Certainty, Rollback, unverified},

@@ -6,10 +6,12 @@ use data::{
     tx::{Holdups, Lookups, Replies},
 };
 use net::encoding::{self, Body, Encoding, Plain, Rest, Trailing};
-use raft::Term;
+use raft::{Position, Term};
 
 /// The first protocol in which a leader sends the starts of its terms.
 pub const COMPARES_TERMS: Protocol = Protocol(21);
+/// The first protocol in which members merge damaged logs.
+pub const MERGES_LOGS: Protocol = Protocol(21);
 
 net::messages! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +61,12 @@ net::messages! {
         15 Limit { size: u64, policy: Policy as PolicyName },
         /// The encoded [`raft::TermStarts`] of the leader of `term`. It precedes the leader's entries on each link.
         18 TermStarts { term: Term, starts: &'a [u8] as Rest },
+        /// The sender's encoded report in a [merge](crate::replication::merge) of damaged logs.
+        19 LogReport(report: &'a [u8] as Rest),
+        /// Asks for the detached entries of `term` that follow `previous`.
+        20 WantEntries { previous: Position, term: Term },
+        /// The first of those entries, as the log stores them, or none if they can't be read.
+        21 Entries(stored: &'a [u8] as Rest),
     }
 
     /// The state of a blocking command: how long it has been blocked, whether it must stop blocking, and what it saved
@@ -153,6 +161,9 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::SnapshotAck { .. } => "SnapshotAck",
         Message::Declined { .. } => "Declined",
         Message::TermStarts { .. } => "TermStarts",
+        Message::LogReport(_) => "LogReport",
+        Message::WantEntries { .. } => "WantEntries",
+        Message::Entries(_) => "DetachedEntries",
         Message::Used(_) => "Used",
         Message::Limit { .. } => "Limit",
         Message::Subscriptions { .. } => "Subscriptions",
@@ -215,6 +226,9 @@ mod tests {
             Message::Subscriptions { incarnation, number, is_whole: true, counts: b"counts" },
             Message::Limit { size: 4, policy: "allkeys-lru".parse().unwrap() },
             Message::TermStarts { term, starts: b"starts" },
+            Message::LogReport(b"report"),
+            Message::WantEntries { previous: Position { term, index: raft::Index(4) }, term },
+            Message::Entries(b"entries"),
         ];
         net::assert_golden!("strong", Message, samples);
     }

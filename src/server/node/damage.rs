@@ -8,6 +8,9 @@ use base::{
     probe::{Mutant, planted},
     time::{Instant, Millis},
 };
+use cluster::Logs;
+use jiff::Timestamp;
+use strong::Merged;
 
 /// How long damage stays in the status, if it is repaired sooner.
 const SHOWN_FOR: Millis = Millis(60 * 60 * 1000);
@@ -96,6 +99,31 @@ impl Damage {
         };
         Some(format!("damage in the data directory ({description}): {state}"))
     }
+}
+
+/// Says which writes the members could not find when they merged their logs.
+pub(crate) fn describe_merge(merged: Merged) -> Logs {
+    let since = |time_ms: Option<u64>| {
+        let time = time_ms.and_then(|ms| Timestamp::from_millisecond(ms.cast_signed()).ok());
+        time.map(|time| format!(", logged since {time}")).unwrap_or_default()
+    };
+    Logs::Incomplete(match merged {
+        Merged::Complete => return Logs::Complete,
+        Merged::Gap { last, end, time_ms } => format!(
+            "no disk has an intact entry {0}, so going on loses the writes in entries {0} to {1}{2}",
+            last.next().0,
+            end.0,
+            since(time_ms)
+        ),
+        Merged::UnknownEnd { last, time_ms } => format!(
+            "too many logs have lost their end, so going on loses any writes after entry {}{}",
+            last.0,
+            since(time_ms)
+        ),
+        Merged::OnlyLog => {
+            "the strong databases are complete, but the damage may have hit all copies of a write to database 1".into()
+        }
+    })
 }
 
 #[cfg(test)]

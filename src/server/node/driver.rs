@@ -253,6 +253,8 @@ pub struct Found {
     pub log_size: u64,
     /// How much previously durable data may have been lost.
     pub loss: Loss,
+    /// Whether this start has found that the log may have been longer.
+    pub lacks_end: bool,
     /// The first damage that this start has found.
     pub damage: Option<String>,
     /// Whether the directory was created from a backup.
@@ -278,6 +280,7 @@ impl Found {
             checkpoint_size: 0,
             log_size: report.bytes,
             loss: report.loss,
+            lacks_end: report.lacks != Loss::None,
             damage: report.damage(),
             restored: report.restored,
             had_shards: report.format.is_some_and(log::Format::has_shards),

@@ -95,9 +95,12 @@ fn a_repair_keeps_what_was_promised() {
     disk.put(name, &bytes);
     assert!(matches!(start(&mut disk, &Mode::Normal), Err(OpenError::Damage(_))));
     let (opened, shown) = start(&mut disk, &repair()).expect("a repair");
-    assert_eq!(shown, all[1..], "all but the damaged frame, in order");
+    let mut kept = all;
+    kept[0].clear();
+    Entry::Gap.encode(&mut kept[0]);
+    assert_eq!(shown, kept, "a gap takes the place of the damaged frame");
     assert!(opened.report.lost());
-    assert_eq!(healthy(&mut disk).1, all[1..]);
+    assert_eq!(healthy(&mut disk).1, kept);
 }
 
 #[test]
@@ -181,9 +184,9 @@ fn old() -> MemoryDisk {
 fn numbers(shown: &Encoded) -> Vec<u64> {
     let entry = |bytes: &Vec<u8>| {
         let entry = Entry::split_first(&mut &bytes[..]).expect("an entry").expect("not empty");
-        number(&entry).0
+        (entry != Entry::Gap).then(|| number(&entry).0)
     };
-    shown.iter().map(entry).collect()
+    shown.iter().filter_map(entry).collect()
 }
 
 #[test]

@@ -46,7 +46,7 @@ pub(super) fn replay(
     mode: &Mode,
 ) -> Result<(Opened<MemoryDisk>, Replayed), OpenError> {
     let mut shown = Vec::new();
-    let mut show = |entry: Entry<'_>| shown.push(number(&entry));
+    let mut show = |entry: Entry<'_>| shown.extend((entry != Entry::Gap).then(|| number(&entry)));
     let opened = open(disk, &home(), 5, mode, &mut show, &mut |_| {})?;
     Ok((opened, shown))
 }

@@ -1,9 +1,9 @@
 //! Draws a case with one cluster: first its environment and faults, and then the clients of its features.
 
 use super::{
-    absences, backups, brief, broken_link, directories, fields, late_writes, long_work, messages,
-    plan::Plan, queues, rolling, runaway, scans, scenario::Scenario, scripts, slow_reads,
-    unrelated, users, waits,
+    absences, backups, brief, broken_link, damaged_logs, directories, fields, late_writes,
+    long_work, messages, plan::Plan, queues, rolling, runaway, scans, scenario::Scenario, scripts,
+    slow_reads, unrelated, users, waits,
 };
 use crate::{
     case::{Case, Config, Fault, FaultKind, Feature, Features, When, Workload, restored},
@@ -127,6 +127,7 @@ impl Draft {
         if self.faults == Faults::Open {
             late_writes::add(case, features);
             runaway::add(case);
+            damaged_logs::add(case, features);
         }
     }
 }

@@ -12,6 +12,7 @@ mod brief;
 mod broken_link;
 mod cluster;
 mod config;
+mod damaged_logs;
 mod directories;
 mod fields;
 mod following;

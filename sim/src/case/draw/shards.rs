@@ -24,6 +24,10 @@ const FULL_MS: [u64; 5] = [30, 300, 300, 1200, 2500];
 /// Maximum drift in parts per million. The nodes rely on their monotonic clocks drifting apart no faster.
 const DRIFT_PPM_MAX: u64 = 100;
 
+/// Percentage of brief cases. A fault of theirs begins at one of the first few times that its step is taken.
+const BRIEF_PERCENT: u64 = 50;
+const BRIEF_STEPS_MAX: u64 = 3;
+
 /// The faults that the other nodes must hide from their clients.
 const FAILOVERS: [FaultClass; 6] = [
     FaultClass::Failover,
@@ -82,8 +86,30 @@ const HOOKS: [Hook; 5] = [
 
 pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
     let shards = draw_workload(seed, features, size);
+    if Chance::new(seed, "brief shards", 0).percent(BRIEF_PERCENT) {
+        return draw_brief(seed, features, shards);
+    }
     let mut config = draw_config(seed, &shards, None);
     let faults = draw_faults(seed, features, &mut config, &shards);
+    with_shards(seed, config, shards, faults)
+}
+
+/// Draws a small, quick case in which a second shard joins and is removed. Its few faults begin at the first steps of
+/// that.
+fn draw_brief(seed: u64, features: Features, shards: Shards) -> Case {
+    let chance = &mut Chance::new(seed, "brief shards", 1);
+    let shards = Shards {
+        commands: chance.between(2, 3),
+        workers: 2,
+        replacements: shards.replacements.min(1),
+        ..shards
+    };
+    let mut config = draw_config(seed, &shards, Some((2, chance.pick(&[2, 4]))));
+    let mut faults = draw_faults(seed, features, &mut config, &shards);
+    faults.retain(|fault| {
+        matches!(fault.when, When::OnStep { nth: ..=BRIEF_STEPS_MAX, .. })
+            && fault.for_ms <= FAILOVER_MS
+    });
     with_shards(seed, config, shards, faults)
 }
 

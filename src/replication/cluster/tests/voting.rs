@@ -9,7 +9,7 @@ use base::{
 };
 use log::{Batch, Entry, Loss};
 use net::wire::{Frame, FrameStep, Hello, PROTOCOL, Welcome};
-use quorate_cluster::{Cluster, Directory, Event, NotVoting, Output, Startup, Status};
+use quorate_cluster::{Cluster, Directory, Event, Logs, NotVoting, Output, Startup, Status};
 
 const NOW: Instant = Instant::ZERO;
 const BATCH: Batch = Batch(1);
@@ -282,6 +282,34 @@ fn damage_to_all_members_waits_for_an_operator() {
         let advice = three.members[0].cluster.obstacle();
         assert_eq!(advice.is_some_and(|text| text.contains("--cold-start")), !is_disaster);
     }
+}
+
+#[test]
+fn an_intact_member_joins_a_repair_that_begins_once_the_logs_are_complete() {
+    let mut three = Three::bootstrapped();
+    let damaged = |index| Startup { loss: Loss::More, ..intact(index) };
+    three.restart(1, &damaged(1));
+    three.restart(2, &damaged(2));
+    three.connect(&[(0, 1)]);
+    assert!(!three.members[0].cluster.blocks_repair(), "the third member may be intact");
+    three.connect_all();
+    assert!(three.members[0].cluster.blocks_repair());
+    three.members[0].cluster.handle_own_loss(NotVoting::Intact, BATCH);
+    for logs in [Logs::Merging, Logs::Incomplete("entry 7".to_owned()), Logs::Complete] {
+        three.members[0].cluster.set_logs(logs.clone());
+        three.connect_all();
+        assert_eq!(three.statuses() == [Status::Voting; 3], logs == Logs::Complete);
+        assert_eq!(three.members[0].cluster.merges_logs(), logs != Logs::Complete);
+    }
+}
+
+#[test]
+fn an_intact_member_keeps_its_vote_while_another_has_no_data() {
+    let mut three = Three::bootstrapped();
+    three.restart(1, &Startup { loss: Loss::More, ..intact(1) });
+    three.restart(2, &directory(500, Loss::None));
+    three.connect_all();
+    assert!(!three.members[0].cluster.blocks_repair());
 }
 
 #[test]

@@ -199,6 +199,7 @@ impl Replica {
             // These entries concern only database 0 or the members.
             Entry::Copied { .. }
             | Entry::Formed { .. }
+            | Entry::Gap
             | Entry::Known { .. }
             | Entry::Configuration { .. }
             | Entry::Cluster { .. }

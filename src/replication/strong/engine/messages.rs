@@ -10,7 +10,10 @@ use crate::{
     },
     message::{BlockProgress, Message, decode_replies},
     pubsub::notices::Interest,
-    replication::snapshots::Content,
+    replication::{
+        merge::{LogReport, Merged, Participant},
+        snapshots::Content,
+    },
     request_id::{OriginId, RequestId},
     shard::{
         rollback::{Certainty, Rollback},
@@ -67,6 +70,7 @@ impl Engine {
         self.connected.add(member);
         self.log.raft.on_connected(member);
         self.term_starts.on_connected(member);
+        self.merge.on_connected(member);
         self.subscriptions.on_connected(member);
         if self.log.raft.leader() == Some(member) {
             self.sessions.forward_again(member, &self.log, &mut self.post);
@@ -87,6 +91,7 @@ impl Engine {
     /// Handles the closing or replacement of the link that a member has dialed.
     pub fn handle_inbound_closed(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         self.post.take_begun(member);
+        self.merge.on_inbound_closed(member);
         self.subscriptions.on_silenced(member);
         self.on_subscriptions_changed();
         if let Some(leader) = self.leader.as_mut().filter(|_| !planted(Mutant::ServesTheSilent)) {
@@ -162,6 +167,21 @@ impl Engine {
         if let Some(leader) = self.log.other_leader() {
             self.post.send(leader, &Message::Limit { size, policy });
         }
+    }
+
+    /// Takes the next step in the merge of damaged logs. Returns its result once no member can get more entries. Must
+    /// be called in each turn before [`Engine::end_turn`], until [`Engine::end_merge`].
+    pub fn merge_logs(
+        &mut self,
+        turn: &mut Turn<'_>,
+        participant: Participant<'_>,
+    ) -> Option<Merged> {
+        let Self { merge, log, disk, connected, post, .. } = self;
+        merge.run(turn, participant, log, &disk.detached, *connected, post)
+    }
+
+    pub fn end_merge(&mut self) {
+        self.merge.end(self.log.me);
     }
 
     /// Asks the leader to append a configuration. It does so unless another configuration change is in progress.
@@ -264,14 +284,8 @@ impl Engine {
                 if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == term) {
                     let id = RequestId::of_follower(from, incarnation, number);
                     let block = wait.map(|wait| BlockState::from_wire(now, wait));
-                    check(leader.on_forwarded(
-                        id,
-                        is_behind,
-                        block,
-                        requests,
-                        &mut self.post,
-                        turn.tables,
-                    ))?;
+                    let post = &mut self.post;
+                    check(leader.on_forwarded(id, is_behind, block, requests, post, turn.tables))?;
                 }
             }
             Message::Gone { incarnation, number } => {
@@ -297,6 +311,11 @@ impl Engine {
             Message::TermStarts { term, starts } => {
                 self.log.on_term_starts(turn, term, &TermStarts::decode(starts).ok_or(MALFORMED)?)
             }
+            Message::LogReport(report) => {
+                self.merge.on_report(from, LogReport::decode(report).ok_or(MALFORMED)?)
+            }
+            Message::WantEntries { previous, term } => self.merge.on_wanted(from, previous, term),
+            Message::Entries(stored) => self.merge.on_entries(from, stored.to_vec()),
             Message::Limit { size, policy } => return Ok(Notification::Limit(size, policy)),
             Message::Used(keys) => return Ok(Notification::Used(keys.to_vec())),
             Message::Subscriptions { incarnation, number, is_whole, counts } => {
@@ -734,7 +753,8 @@ impl Engine {
 
     /// Records that a disaster recovery start is about to elect a leader.
     pub fn handle_disaster_recovery(&mut self, all_have_what_was_synced: bool) {
-        self.shard.synced_in = all_have_what_was_synced.then(|| self.log.raft.term());
+        let is_whole = all_have_what_was_synced || planted(Mutant::ServesUnsure);
+        self.shard.synced_in = is_whole.then(|| self.log.raft.term());
     }
 }
 

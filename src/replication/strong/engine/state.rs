@@ -13,6 +13,7 @@ use crate::{
     replication::{
         disk::Disk,
         log_reader::{LogRead, LogReader},
+        merge::LogMerge,
         raft_log::RaftLog,
         snapshots::{Content, SnapshotSends},
         term_starts::TermStartSends,
@@ -54,6 +55,7 @@ pub struct Engine {
     pub(super) log: RaftLog,
     pub(super) disk: Disk,
     pub(super) log_reader: LogReader,
+    pub(super) merge: LogMerge,
     pub(super) snapshots: SnapshotSends,
     pub(super) term_starts: TermStartSends,
     /// The leader and the number of a snapshot that was offered during a checkpoint.
@@ -117,6 +119,7 @@ impl Engine {
             log: RaftLog::new(members, limits, timing),
             disk: Disk::default(),
             log_reader: LogReader::default(),
+            merge: LogMerge::default(),
             snapshots: SnapshotSends::default(),
             term_starts: TermStartSends::default(),
             postponed_refusal: None,
@@ -150,6 +153,11 @@ impl Engine {
     /// Replays one part of the checkpoint or the log, before [`Engine::start`].
     pub fn recover(&mut self, part: &[u8], tables: &mut Tables) {
         self.disk.recover(part, &mut self.log, tables);
+    }
+
+    /// Reports that frames of the log are missing after those that were replayed so far.
+    pub const fn handle_gap(&mut self) {
+        self.disk.detached.on_gap();
     }
 
     /// Adopts the backup in this directory, if any, as the cluster's data. Called when the cluster is bootstrapped.
@@ -187,6 +195,7 @@ impl Engine {
     pub fn set_data_loss(&mut self, turn: &mut Turn<'_>, data_loss: DataLoss) {
         self.disk.drop_backup(&mut self.log, turn.tables);
         self.log.raft.set_data_loss(turn.now.mono, data_loss, turn.rng);
+        self.leaderless_since = None;
     }
 
     /// See [`Raft::skip_lost_terms`].
@@ -548,20 +557,24 @@ impl Engine {
         self.disk.on_written(now, &mut self.log, rng);
     }
 
-    /// Returns the chunk of the log that the disk should read for a follower or a standby that is far behind.
+    /// Returns the chunk that the disk should read: for a follower or a standby that is far behind, or for a merge.
     #[inline]
     pub fn poll_log_read(&mut self) -> Option<LogRead> {
-        if self.log_reader.is_reading() || self.standbys.is_reading() {
+        if self.log_reader.is_reading() || self.standbys.is_reading() || self.merge.is_reading() {
             return None;
         }
+        let size = self.log.limits.log_read_size;
         self.log_reader
             .poll_read()
-            .or_else(|| self.standbys.poll_read(self.log.limits.log_read_size))
+            .or_else(|| self.standbys.poll_read(size))
+            .or_else(|| self.merge.poll_read(size))
     }
 
     pub fn handle_log_read(&mut self, chunk: &log::Chunk) {
         if self.standbys.is_reading() {
             self.standbys.on_read(&self.log, chunk);
+        } else if self.merge.is_reading() {
+            self.merge.on_read(chunk, self.log.me, &mut self.post);
         } else {
             self.log_reader.on_read(&mut self.log.raft, chunk);
         }

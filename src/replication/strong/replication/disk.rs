@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::{applied::Applied, raft_log::RaftLog, snapshots::Content};
+use super::{applied::Applied, detached::Detached, raft_log::RaftLog, snapshots::Content};
 use crate::{
     format::{
         parts::{Head, Part, SnapshotReader, SnapshotWriter, load_keys, position_of_backup},
@@ -11,7 +11,7 @@ use crate::{
     upgrade::Import,
 };
 use base::{
-    probe::{Hook, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::Version,
     rng::Rng,
     time::Instant,
@@ -31,6 +31,7 @@ pub(crate) struct Disk {
     is_adoption_unlogged: bool,
     /// Reassembles the large changes of the checkpoint while a single node starts.
     joiner: Joiner,
+    pub(crate) detached: Detached,
     /// Whether databases 1 and 2 are strong according to the log.
     pub(crate) were_all_strong: bool,
     /// Whether Raft records were handed to the disk and are not durable yet.
@@ -52,7 +53,7 @@ struct Checkpoint {
 /// The replay at startup.
 impl Disk {
     /// Replays one part of the checkpoint or the log. Gaps occur only after a repair. A member of a larger cluster then
-    /// keeps the log before the first gap, and gets the rest from a leader. A single node keeps all that it can.
+    /// applies the log before the first gap, and notes which entries follow. A single node applies all that it can.
     pub(crate) fn recover(&mut self, part: &[u8], log: &mut RaftLog, tables: &mut Tables) {
         let is_alone = log.raft.configuration().members.len() == 1;
         let part = Part::decode(part);
@@ -65,7 +66,9 @@ impl Disk {
         match (part, &mut log.content) {
             (Some(Part::Raft(record)), _) => {
                 self.drop_backup(log, tables);
-                if log.raft.restore(record.clone()).is_err() && is_alone {
+                let fits = log.raft.restore(record.clone()).is_ok();
+                self.detached.replay(&record, is_alone || (fits && log.is_whole()));
+                if !fits && is_alone {
                     skip_gap(record, log, tables);
                 }
                 log.replay(tables);
@@ -167,7 +170,7 @@ impl Disk {
             has_shard_state |= cluster.is_some_and(|cluster| changes_shard_state(record, cluster));
             Entry::encode_strong(out, |out| Part::encode_record(record, out));
         });
-        must_sync || has_shard_state
+        must_sync || (has_shard_state && !planted(Mutant::LayoutNotSynced))
     }
 
     pub(crate) fn on_written(&mut self, now: Instant, log: &mut RaftLog, rng: &mut Rng) {
@@ -180,12 +183,14 @@ impl Disk {
 /// Checkpoints.
 impl Disk {
     /// Whether a checkpoint may start. It must not while a snapshot is being received, since the old files are then
-    /// this node's only complete data.
+    /// this node's only complete data. Nor must it replace detached entries, which may be the only copies (L21).
     pub(crate) fn may_begin_checkpoint(&self, log: &RaftLog) -> bool {
         match log.content {
             Content::Loaded(_) => log.raft.durable() == log.raft.last().index,
             Content::Loading { .. } | Content::Missing => false,
-            Content::Whole => self.backup.is_none(),
+            Content::Whole => {
+                self.backup.is_none() && !self.detached.reaches_beyond(log.raft.last())
+            }
         }
     }
 
@@ -247,6 +252,7 @@ impl Disk {
         if !is_saved {
             return;
         }
+        self.detached.runs.clear();
         log.applied.unsaved = log.applied.unsaved.saturating_sub(checkpoint.changes);
         if let Content::Loaded(head) = &log.content {
             tracing::info!(entry = %head.snapshot.last, "this node has the leader's snapshot");

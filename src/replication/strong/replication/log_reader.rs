@@ -96,12 +96,8 @@ impl LogReader {
     pub(crate) fn on_read(&mut self, raft: &mut Raft, chunk: &Chunk) {
         self.follow_term(raft);
         let State::Reading(Some(search)) = std::mem::take(&mut self.state) else { return };
-        let (mut rest, mut found, mut end) = (&chunk.entries[..], Vec::new(), search.bookmark);
-        while let Ok(Some(stored)) = log::Entry::split_first(&mut rest) {
-            let log::Entry::Strong(part) = stored else { continue };
-            let Some(Part::Raft(Record::Entry { previous, entry })) = Part::decode(part) else {
-                continue;
-            };
+        let (mut found, mut end) = (Vec::new(), search.bookmark);
+        for (previous, entry) in raft_entries(&chunk.entries) {
             let index = previous.index.next();
             if raft.is_in_log(Position { term: entry.term, index }) {
                 end = end.max(index.next());
@@ -124,4 +120,16 @@ impl LogReader {
             raft.on_read_from_disk(search.member, search.wanted, found);
         }
     }
+}
+
+/// Returns the Raft entries among encoded entries of the log, each with the position before it.
+pub(super) fn raft_entries(mut stored: &[u8]) -> impl Iterator<Item = (Position, raft::Entry)> {
+    let entries = std::iter::from_fn(move || log::Entry::split_first(&mut stored).ok()?);
+    entries.filter_map(|stored| {
+        let log::Entry::Strong(part) = stored else { return None };
+        let Part::Raft(Record::Entry { previous, entry }) = Part::decode(part)? else {
+            return None;
+        };
+        Some((previous, entry))
+    })
 }

@@ -4,14 +4,18 @@
 //! |---|---|
 //! | `raft_log` | Raft, the next entry of a leader, and whether the tables match the log |
 //! | `applied` | which entries are applied to the tables, and a leader's undo information |
+//! | `detached` | the entries on disk that damage has cut off from the log |
 //! | `disk` | the replay at startup, log writes and checkpoints |
 //! | `log_reader` | the search for entries on disk, for followers that are far behind |
+//! | `merge` | the exchange of detached entries before a disaster recovery start |
 //! | `snapshots` | snapshots for followers that are still further behind |
 //! | `term_starts` | which followers have got the list by which they compare their logs with the leader's |
 
 mod applied;
+pub(crate) mod detached;
 pub(crate) mod disk;
 pub(crate) mod log_reader;
+pub(crate) mod merge;
 pub(crate) mod raft_log;
 pub(crate) mod snapshots;
 pub(crate) mod term_starts;

@@ -76,6 +76,7 @@ impl Node {
         self.cluster.replay(&entry);
         match entry {
             Entry::Strong(part) => self.recover_strong(part),
+            Entry::Gap => self.strong.handle_gap(),
             Entry::PeerLog { member, incarnation, last } => {
                 self.peers.logs.recover(member, incarnation, last);
             }
@@ -90,6 +91,9 @@ impl Node {
         self.group_commit.begin_at(found.next);
         self.resume_configuration(now);
         let lost = found.loss != Loss::None;
+        if found.lacks_end && found.loss == Loss::More {
+            self.note_lost_end();
+        }
         self.resume_strong(now, &found);
         if self.tables.sharded().is_some() {
             self.expect_shards();

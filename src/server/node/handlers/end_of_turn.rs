@@ -110,6 +110,9 @@ impl Node {
         if self.levels.is_some() {
             self.begin_turn_of_levels(now);
         }
+        if !self.votes() {
+            self.merge_logs(now);
+        }
         self.end_turn_of_strong(now);
         if !self.quorum.is_idle() {
             self.with_quorum(|quorum, replica, log| quorum.end_turn(now, replica, log));
@@ -236,6 +239,7 @@ impl Node {
             self.cluster.obstacle(),
             self.setup.timing.silence,
         );
+        self.maybe_join_repair(now);
         let is_stopping = self.stopping.draining.is_some();
         if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off {
             let timeout = self.setup.timing.silence;

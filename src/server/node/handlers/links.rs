@@ -230,6 +230,7 @@ impl Node {
                 Rollback::Clone(evidence) => self.fence_clone(now, &evidence),
                 Rollback::Loss => {
                     self.damage.on_found(now.mono, "it is older than a peer remembers");
+                    self.note_lost_end();
                     self.stop_voting(now, NotVoting::Damaged);
                     self.fetch_lost_data(now, false);
                 }

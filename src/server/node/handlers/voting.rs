@@ -1,20 +1,20 @@
 //! Connects the [`Cluster`], which decides whether this node votes, with the links, the log and the
 //! databases. This module owns no state.
 
-use crate::{Node, peers::Service};
+use crate::{Node, damage, peers::Service};
 use base::{
     members::Votes,
     probe::{Hook, reached},
-    record::NodeId,
+    record::{Db, NodeId},
     rng::Rng,
     time::Now,
 };
-use cluster::{Cluster, NotVoting, Output};
+use cluster::{Cluster, DisasterKind, Logs, NotVoting, Output};
 use leaderless::Stream;
 use log::{Batch, Entry, Seq};
 use net::wire::Frame;
 use raft::DataLoss;
-use strong::COMPARES_TERMS;
+use strong::{COMPARES_TERMS, MERGES_LOGS, Participant};
 
 /// The cluster's inputs and outputs.
 impl Node {
@@ -128,9 +128,12 @@ impl Node {
     }
 
     fn start_voting(&mut self, now: Now) {
-        let is_after_disaster = self.with_cluster(now, |cluster, _, _| cluster.start_voting());
+        let disaster = self.with_cluster(now, |cluster, _, _| cluster.start_voting());
         self.start_strong(now);
-        if is_after_disaster {
+        if disaster == Some(DisasterKind::Lossless) {
+            reached(Hook::DisasterStartEnded);
+            tracing::info!("the repair is complete: no write to a strong database is lost");
+        } else if disaster == Some(DisasterKind::Lossy) {
             reached(Hook::DisasterStartEnded);
             self.monitoring.stats.cold_starts += 1;
             tracing::warn!(
@@ -196,6 +199,53 @@ impl Node {
             .filter_map(|peer| peer.links.dialed());
         self.close_all(now, Vec::from_iter(links));
         self.begin_recovery(now);
+    }
+
+    /// Logs that this node's log may have been longer (L22).
+    pub(crate) fn note_lost_end(&mut self) {
+        self.group_commit.log_with(|_, out| {
+            Entry::Gap.encode(out);
+            true
+        });
+        self.strong.handle_gap();
+    }
+
+    fn can_merge_logs(&self) -> bool {
+        self.members.peers().all(|id| self.cluster.shares_protocol(id, MERGES_LOGS))
+    }
+
+    /// Gives up this node's vote if the members can't repair their logs otherwise. Nothing is served then anyway.
+    pub(crate) fn maybe_join_repair(&mut self, now: Now) {
+        if self.cluster.blocks_repair() && self.strong.finds_no_leader() && self.can_merge_logs() {
+            tracing::warn!("too many members are damaged, so this node merges its log with theirs");
+            self.stop_voting(now, NotVoting::Intact);
+            self.fetch_lost_data(now, true);
+        }
+    }
+
+    /// Merges the members' damaged logs while a disaster recovery start waits. Called before the turn of the strong
+    /// databases.
+    pub(crate) fn merge_logs(&mut self, now: Now) {
+        if !self.cluster.merges_logs() || !self.can_merge_logs() {
+            self.cluster.set_logs(Logs::Unmerged);
+            return self.strong.end_merge();
+        }
+        let why = self.cluster.status().reason();
+        if !self.strong.is_started()
+            && matches!(why, Some(NotVoting::Damaged | NotVoting::Requested))
+        {
+            // The damage has hit the record of the bootstrap, and no member is left to report it.
+            self.set_data_loss(now, DataLoss::Lost);
+            self.start_strong(now);
+        }
+        let store = &self.replica.store;
+        let participant = Participant {
+            members: &self.members.clone(),
+            is_damaged: !matches!(why, Some(NotVoting::Intact | NotVoting::UnsyncedTail)),
+            has_quorum_keys: [Db::STRONG, Db::QUORUM].iter().any(|db| store.bytes(*db) > 0),
+        };
+        let merged = self.with_strong(now, |strong, turn| strong.merge_logs(turn, participant));
+        self.cluster.set_logs(merged.map_or(Logs::Merging, damage::describe_merge));
     }
 
     /// Advances the recovery of a node that does not vote yet. Called at the end of a turn.

@@ -161,6 +161,7 @@ impl<'a> Replayer<'a> {
             | Entry::Watermark { .. }
             | Entry::Horizon { .. }
             | Entry::Formed { .. }
+            | Entry::Gap
             | Entry::Known { .. }
             | Entry::Configuration { .. }
             | Entry::Cluster { .. }

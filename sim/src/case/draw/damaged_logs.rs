@@ -1,0 +1,32 @@
+//! Damage in the logs of most members at once.
+
+use crate::{
+    case::{Case, Fault, FaultKind, Feature, Features, When},
+    chance::Chance,
+};
+
+const PERCENT: u64 = 6;
+/// In this many of those cases no client uses database 1, whose keys make the cluster wait for an operator.
+const WITHOUT_QUORUM_PERCENT: u64 = 70;
+
+pub(super) fn add(case: &mut Case, features: Features) {
+    let (mut chance, config) = (Chance::new(case.seed, "damaged logs", 0), &case.config);
+    let is_suitable = config.nodes > 1
+        && config.repairs()
+        && config.core.len() == config.nodes
+        && config.restored.is_empty()
+        && !case.changes_members()
+        && !features.has(Feature::MixedVersions);
+    if !is_suitable || !chance.percent(PERCENT) {
+        return;
+    }
+    let when = When::At(chance.between(config.start_ms.midpoint(config.span_ms), config.span_ms));
+    let kind = FaultKind::DamagedLogs { is_fatal: chance.percent(30) };
+    case.faults.push(Fault { when, for_ms: chance.between(1, 300), kind });
+    case.faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
+    if chance.percent(WITHOUT_QUORUM_PERCENT) {
+        let workload = &mut case.workload;
+        let of_steps = workload.steps.iter_mut().filter_map(|step| step.db.as_mut());
+        workload.databases.iter_mut().chain(of_steps).filter(|db| **db == 1).for_each(|db| *db = 2);
+    }
+}

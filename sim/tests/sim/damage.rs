@@ -1,0 +1,54 @@
+//! Tests the oracles for damaged files.
+
+use base::probe::{Hook, Mutant};
+use sim::{
+    case::{Case, Fault, FaultKind, When},
+    runner::{Simulator, run_case},
+};
+
+use crate::status::{counting_case, oracle_with};
+
+/// Node 2 misses some increments, and then the logs of the others are damaged.
+fn damaged_logs(seed: u64, is_fatal: bool) -> Case {
+    let mut case = counting_case(6000, (2000..5000).step_by(150));
+    let fault = |at_ms, for_ms, kind| Fault { when: When::At(at_ms), for_ms, kind };
+    case.seed = seed;
+    case.faults = vec![
+        fault(2500, 2900, FaultKind::SlowDisk { node: 2, by_ms: 2900 }),
+        fault(5300, 200, FaultKind::DamagedLogs { is_fatal }),
+    ];
+    case
+}
+
+#[test]
+fn a_running_node_must_replace_a_damaged_file() {
+    let mut case = counting_case(5000, [2000]);
+    let kind = FaultKind::BitRot { node: 1, is_scrubbed: true };
+    case.faults = vec![Fault { when: When::At(3000), for_ms: 100, kind }];
+    let found = oracle_with(&case, Some(Mutant::KeepsDamagedFiles));
+    assert_eq!((found, oracle_with(&case, None)), (Some("disk"), None));
+}
+
+#[test]
+fn members_merge_their_damaged_logs() {
+    let mut merged = 0;
+    for (seed, is_fatal) in (0..12).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let report = run_case(&damaged_logs(seed, is_fatal), Simulator::Event, false);
+        assert_eq!(report.failure, None, "seed {seed}, {is_fatal}");
+        merged += report.coverage.hooks[Hook::EntriesMerged as usize];
+    }
+    assert!(merged > 0);
+}
+
+#[test]
+fn the_oracles_find_a_merge_that_loses_entries() {
+    for (bug, is_fatal) in [
+        (Mutant::DropsDetachedEntries, false),
+        (Mutant::StartsDespiteGap, true),
+        (Mutant::TrustsUnknownEnd, true),
+    ] {
+        let mut cases = (0..30).map(|seed| damaged_logs(seed, is_fatal));
+        let case = cases.find(|case| oracle_with(case, Some(bug)).is_some());
+        assert_eq!(case.map(|case| oracle_with(&case, None)), Some(None), "{bug:?}");
+    }
+}
