@@ -25,7 +25,7 @@ fn the_clients_of_other_shards_add_no_data_to_it() {
 }
 
 #[test]
-fn nor_do_those_of_a_member_that_has_let_the_write_pass() {
+pub(crate) fn nor_do_those_of_a_member_that_has_let_the_write_pass() {
     let mut stage = Stage::balanced(2, 3);
     let (leader, [follower, _]) = (stage.leader(1), stage.followers(1));
     assert_eq!(stage.ask(leader, "CONFIG SET maxmemory 1"), "+OK");
@@ -95,7 +95,7 @@ fn it_evicts_by_what_the_clients_of_other_shards_use() {
 }
 
 #[test]
-fn it_takes_no_other_slots_until_it_has_room() {
+pub(crate) fn it_takes_no_other_slots_until_it_has_room() {
     let mut stage = Stage::new(2, 1);
     stage.add(1);
     stage.until_owned(1, 2);

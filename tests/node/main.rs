@@ -37,6 +37,7 @@ mod meter;
 mod moving_levels;
 mod old_peers;
 mod pipelines;
+mod planted;
 mod process_memory;
 mod queued;
 mod quorum;

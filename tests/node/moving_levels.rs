@@ -174,7 +174,7 @@ fn keys_follow_their_slots_there_and_back_while_clients_write() {
 }
 
 #[test]
-fn the_leader_of_the_owner_may_die_at_any_step() {
+pub(crate) fn the_leader_of_the_owner_may_die_at_any_step() {
     assert!(at_each_step(together, 1, |mut shards| {
         shards.0.crash(shards.leader(0));
         shards.0.advance(Millis(200));
@@ -183,7 +183,7 @@ fn the_leader_of_the_owner_may_die_at_any_step() {
 }
 
 #[test]
-fn the_leader_of_the_next_owner_may_lose_its_disk_at_any_step() {
+pub(crate) fn the_leader_of_the_next_owner_may_lose_its_disk_at_any_step() {
     assert!(at_each_step(together, 1, |mut shards| {
         let (leader, followers) = (shards.leader(1), shards.followers(1));
         followers.into_iter().for_each(|follower| shards.0.stall(leader, follower));
@@ -195,7 +195,7 @@ fn the_leader_of_the_next_owner_may_lose_its_disk_at_any_step() {
 }
 
 #[test]
-fn a_member_may_start_again_without_the_others_at_any_step() {
+pub(crate) fn a_member_may_start_again_without_the_others_at_any_step() {
     let is_kept = |shard| {
         at_each_step(afterwards, 3, |mut shards| {
             let [node, _] = shards.followers(shard);
@@ -217,7 +217,7 @@ fn a_member_may_start_again_without_the_others_at_any_step() {
 }
 
 #[test]
-fn a_write_that_only_one_member_has_is_not_left_behind() {
+pub(crate) fn a_write_that_only_one_member_has_is_not_left_behind() {
     let mut shards = before_move();
     let [node, _] = shards.followers(0);
     shards.part(node, 0..6);
@@ -245,7 +245,7 @@ fn in_move() -> Shards {
 }
 
 #[test]
-fn a_write_waits_for_a_move() {
+pub(crate) fn a_write_waits_for_a_move() {
     let mut shards = in_move();
     let client = shards.connect_to(2, 1);
     let early = shards.say(client, &format!("SET {KEY} new"));
@@ -254,7 +254,7 @@ fn a_write_waits_for_a_move() {
 }
 
 #[test]
-fn a_key_that_was_deleted_after_a_failed_attempt_does_not_return() {
+pub(crate) fn a_key_that_was_deleted_after_a_failed_attempt_does_not_return() {
     let mut shards = in_move();
     assert_eq!(shards.ask(0, "SHARDS STOP"), "+OK");
     shards.0.advance(Millis(1000));
@@ -265,7 +265,7 @@ fn a_key_that_was_deleted_after_a_failed_attempt_does_not_return() {
 }
 
 #[test]
-fn a_flush_waits_while_keys_arrive_that_another_shard_still_owns() {
+pub(crate) fn a_flush_waits_while_keys_arrive_that_another_shard_still_owns() {
     let mut shards = Shards(Cluster::new(Setup { clusters: 3, slots: 16, ..Setup::default() }));
     shards.0.advance(Millis(200));
     (1..3).for_each(|shard| shards.add(shard));
@@ -297,7 +297,7 @@ fn with_slow_links(is_kept: impl Fn(Shards, usize) -> bool) -> bool {
 }
 
 #[test]
-fn a_move_waits_for_writes_that_have_no_version_yet() {
+pub(crate) fn a_move_waits_for_writes_that_have_no_version_yet() {
     assert!(with_slow_links(|mut shards, node| {
         let client = shards.connect_to(1, node);
         shards.say(client, &format!("SET {KEY} new"));
@@ -308,7 +308,7 @@ fn a_move_waits_for_writes_that_have_no_version_yet() {
 }
 
 #[test]
-fn a_deletion_that_comes_late_does_not_hide_a_write_after_the_slot_has_returned() {
+pub(crate) fn a_deletion_that_comes_late_does_not_hide_a_write_after_the_slot_has_returned() {
     assert!(with_slow_links(|mut shards, node| {
         shards.0.set_clock(node, 20_000);
         assert_eq!(shards.ask_in(2, node, &format!("SET {KEY}gone v\r\nDEL {KEY}gone")), "+OK :1");

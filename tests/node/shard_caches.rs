@@ -159,7 +159,7 @@ fn is_fresh(heard: &str, value: &str) -> bool {
 }
 
 #[test]
-fn nothing_stays_cached_whenever_the_leader_of_its_shard_dies() {
+pub(crate) fn nothing_stays_cached_whenever_the_leader_of_its_shard_dies() {
     assert!((0..8).all(|steps| {
         let (mut shards, [_, key], [_, node]) = two();
         let client = tracker(&mut shards, node, "");
@@ -186,7 +186,7 @@ fn a_failover_costs_only_those_who_have_read_there() {
 }
 
 #[test]
-fn prefixes_that_a_leader_learns_late_make_their_client_drop_all_keys() {
+pub(crate) fn prefixes_that_a_leader_learns_late_make_their_client_drop_all_keys() {
     let (mut shards, [_, key], [_, node]) = two();
     let client = tracker(&mut shards, node, "BCAST");
     part(&mut shards, [node], 1);
@@ -208,7 +208,7 @@ fn prefixes_are_confirmed_by_all_leaders_in_reach() {
 }
 
 #[test]
-fn a_key_that_a_script_has_read_again_is_not_forgotten() {
+pub(crate) fn a_key_that_a_script_has_read_again_is_not_forgotten() {
     let (mut shards, [_, key], [_, node]) = two();
     let [first, second] = [0; 2].map(|_| tracker(&mut shards, node, ""));
     let leader = shards.leader(1);
@@ -232,7 +232,7 @@ fn a_key_that_a_script_has_read_again_is_not_forgotten() {
 }
 
 #[test]
-fn a_key_that_moves_between_other_shards_is_dropped() {
+pub(crate) fn a_key_that_moves_between_other_shards_is_dropped() {
     let mut shards = Shards::new(3);
     let (key, clients) = (shards.key_of(2), [0, 3].map(|node| tracker(&mut shards, node, "")));
     shards.ask(0, &format!("SET {key} old"));
@@ -246,7 +246,7 @@ fn a_key_that_moves_between_other_shards_is_dropped() {
 }
 
 #[test]
-fn a_client_of_an_empty_cluster_drops_what_it_has_read_when_that_joins() {
+pub(crate) fn a_client_of_an_empty_cluster_drops_what_it_has_read_when_that_joins() {
     let (mut shards, key) = (Shards::apart(2), name_in(0));
     let client = tracker(&mut shards, 4, "");
     assert_eq!(shards.ask(0, &format!("SET {key} 1")), "+OK");

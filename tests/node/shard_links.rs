@@ -5,7 +5,7 @@ use crate::stage::Stage;
 use base::shards::ShardId;
 
 #[test]
-fn a_shard_that_is_added_again_under_another_address_keeps_its_links() {
+pub(crate) fn a_shard_that_is_added_again_under_another_address_keeps_its_links() {
     let mut stage = Stage::balanced(2, 3);
     let ([origin, _], host) = (stage.followers(0), stage.leader(1));
     let wires = |stage: &Stage| {
@@ -20,7 +20,7 @@ fn a_shard_that_is_added_again_under_another_address_keeps_its_links() {
 }
 
 #[test]
-fn a_node_that_learns_the_members_of_a_new_shard_dials_them_at_once() {
+pub(crate) fn a_node_that_learns_the_members_of_a_new_shard_dials_them_at_once() {
     let mut stage = Stage::new(2, 3);
     let ([origin, _], [absent, _]) = (stage.followers(0), stage.followers(1));
     (3..6).for_each(|member| stage.cluster.stall(origin, member));
@@ -39,7 +39,7 @@ fn a_node_that_learns_the_members_of_a_new_shard_dials_them_at_once() {
 }
 
 #[test]
-fn a_shard_that_misses_a_plan_gets_it_from_the_one_that_gives_it_slots() {
+pub(crate) fn a_shard_that_misses_a_plan_gets_it_from_the_one_that_gives_it_slots() {
     let mut stage = Stage::balanced(3, 1);
     let epoch = |stage: &Stage| stage.shard_state(1).unwrap().holding.owners.of(3).epoch;
     let before = epoch(&stage);

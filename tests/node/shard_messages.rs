@@ -209,7 +209,7 @@ fn the_next_leader_sends_what_the_last_one_has_not() {
 }
 
 #[test]
-fn the_answer_to_unsubscribe_follows_the_earlier_messages_of_other_shards() {
+pub(crate) fn the_answer_to_unsubscribe_follows_the_earlier_messages_of_other_shards() {
     let mut shards = Shards::new(2);
     let (name, leader) = (shards.key_of(1), shards.leader(1));
     let client = subscriber(&mut shards, 2, &format!("SUBSCRIBE {name}"));
@@ -221,7 +221,7 @@ fn the_answer_to_unsubscribe_follows_the_earlier_messages_of_other_shards() {
 }
 
 #[test]
-fn a_message_that_a_failover_takes_back_reaches_no_other_shard() {
+pub(crate) fn a_message_that_a_failover_takes_back_reaches_no_other_shard() {
     let mut shards = Shards::new(2);
     let (name, leader) = (shards.key_of(1), shards.leader(1));
     let client = subscriber(&mut shards, 2, &format!("SUBSCRIBE {name}"));
@@ -234,7 +234,7 @@ fn a_message_that_a_failover_takes_back_reaches_no_other_shard() {
 }
 
 #[test]
-fn a_subscriber_gets_exactly_the_messages_that_have_counted_it() {
+pub(crate) fn a_subscriber_gets_exactly_the_messages_that_have_counted_it() {
     let mut shards = Shards::new(2);
     let ([own, other], client) = ([0, 1].map(|of| shards.key_of(of)), shards.0.connect(2));
     shards.0.stall(2, shards.leader(1));
@@ -248,7 +248,7 @@ fn a_subscriber_gets_exactly_the_messages_that_have_counted_it() {
 }
 
 #[test]
-fn a_channel_keeps_its_order_and_its_last_messages_when_its_shard_is_removed() {
+pub(crate) fn a_channel_keeps_its_order_and_its_last_messages_when_its_shard_is_removed() {
     let mut shards = Shards::new(2);
     let (name, node, leader) = (shards.key_of(1), follower(&shards, 0), shards.leader(0));
     let client = subscriber(&mut shards, node, &format!("SUBSCRIBE {name}"));
@@ -263,7 +263,7 @@ fn a_channel_keeps_its_order_and_its_last_messages_when_its_shard_is_removed() {
 }
 
 #[test]
-fn a_node_that_has_missed_a_whole_shard_closes_its_subscribers() {
+pub(crate) fn a_node_that_has_missed_a_whole_shard_closes_its_subscribers() {
     let (mut shards, name) = (Shards::apart(2), name_in(15));
     let node = if shards.leader(0) == 2 { 0 } else { 2 };
     let client = subscriber(&mut shards, node, &format!("SUBSCRIBE {name}"));
@@ -285,7 +285,7 @@ fn a_node_that_has_missed_a_whole_shard_closes_its_subscribers() {
 }
 
 #[test]
-fn a_subscription_that_has_not_waited_for_a_shard_misses_none_of_its_messages() {
+pub(crate) fn a_subscription_that_has_not_waited_for_a_shard_misses_none_of_its_messages() {
     let mut shards = Shards::new(2);
     let (name, node, leader) = (shards.key_of(1), follower(&shards, 0), shards.leader(1));
     subscriber(&mut shards, node, "SUBSCRIBE first");
@@ -305,7 +305,7 @@ fn a_subscription_that_has_not_waited_for_a_shard_misses_none_of_its_messages() 
 }
 
 #[test]
-fn a_subscription_that_waits_for_a_shard_does_not_span_a_snapshot() {
+pub(crate) fn a_subscription_that_waits_for_a_shard_does_not_span_a_snapshot() {
     let limits = Limits { entries_kept: 0, ..Limits::DEFAULT };
     let setup = Setup { nodes: NODES, clusters: 2, slots: 16, limits, ..Setup::default() };
     let mut shards = Shards(Cluster::new(setup));
@@ -380,7 +380,7 @@ fn nothing_is_missed_whenever_a_leader_dies_in_a_move() {
 }
 
 #[test]
-fn after_a_partition_a_subscriber_gets_all_messages_or_is_closed() {
+pub(crate) fn after_a_partition_a_subscriber_gets_all_messages_or_is_closed() {
     let outcome = |ms| {
         let mut shards = Shards::new(2);
         let (name, client) = (shards.key_of(1), subscriber(&mut shards, 2, "PSUBSCRIBE k*"));
@@ -395,7 +395,7 @@ fn after_a_partition_a_subscriber_gets_all_messages_or_is_closed() {
 }
 
 #[test]
-fn a_node_that_alone_cannot_reach_a_shard_has_no_subscribers() {
+pub(crate) fn a_node_that_alone_cannot_reach_a_shard_has_no_subscribers() {
     let mut shards = Shards::new(2);
     let nodes = [follower(&shards, 0), shards.leader(0)];
     let clients = nodes.map(|node| subscriber(&mut shards, node, "PSUBSCRIBE k*"));
@@ -441,7 +441,7 @@ fn a_script_without_keys_reaches_all_from_the_cluster_port_of_a_removed_shard() 
 }
 
 #[test]
-fn a_shard_that_has_not_heard_of_its_removal_publishes_nothing_in_vain() {
+pub(crate) fn a_shard_that_has_not_heard_of_its_removal_publishes_nothing_in_vain() {
     let mut shards = Shards::new(2);
     let (node, leader) = (follower(&shards, 0), shards.leader(1));
     let listener = subscriber(&mut shards, node, "SUBSCRIBE news");
@@ -507,7 +507,7 @@ fn a_cache_on_the_cluster_port_drops_the_keys_of_slots_that_leave() {
 }
 
 #[test]
-fn a_cache_on_the_cluster_port_keeps_nothing_that_was_relayed() {
+pub(crate) fn a_cache_on_the_cluster_port_keeps_nothing_that_was_relayed() {
     // The second shard has no such port, so there is nowhere to send the client.
     let mut cluster = Cluster::new(Setup { clusters: 2, ..Setup::default() });
     members(0).for_each(|node| crate::cluster_port::turn_on(&mut cluster, node, None));
@@ -520,7 +520,7 @@ fn a_cache_on_the_cluster_port_keeps_nothing_that_was_relayed() {
 }
 
 #[test]
-fn wait_counts_a_relayed_write_at_a_majority_of_its_shard() {
+pub(crate) fn wait_counts_a_relayed_write_at_a_majority_of_its_shard() {
     let mut shards = Shards::new(2);
     let ([own, other], leader) = ([0, 1].map(|shard| shards.key_of(shard)), shards.leader(0));
     shards.0.crash(follower(&shards, 1));

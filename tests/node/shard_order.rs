@@ -10,7 +10,7 @@ use harness::cluster::Setup;
 
 /// It is tried with each link from a follower to its leader. One of them has the forwarded write.
 #[test]
-fn a_request_for_several_shards_does_not_overtake_a_write_in_doubt() {
+pub(crate) fn a_request_for_several_shards_does_not_overtake_a_write_in_doubt() {
     for (request, right) in
         [("MSET K0 new K2 new", "new"), ("DEL K0 K2", "$-1"), ("FLUSHDB", "$-1")]
     {
@@ -64,7 +64,7 @@ fn flush_beside_move(db: u8, late_ms: u64) -> String {
 }
 
 #[test]
-fn a_flush_of_database_1_or_2_does_not_come_back_to_a_shard() {
+pub(crate) fn a_flush_of_database_1_or_2_does_not_come_back_to_a_shard() {
     for db in [1, 2] {
         assert_eq!(flush_beside_move(db, 300), "$-1 +OK +OK new");
         assert_eq!(flush_beside_move(db, 1200), "$-1 +OK -INDOUBT new");
@@ -76,7 +76,7 @@ fn refusal(stage: &Stage) -> String {
 }
 
 #[test]
-fn a_node_takes_no_write_for_itself_once_it_has_agreed_to_be_a_shard() {
+pub(crate) fn a_node_takes_no_write_for_itself_once_it_has_agreed_to_be_a_shard() {
     let mut stage = Stage::new(2, 1);
     let writer = stage.send_in(2, 1, "PING");
     stage.heard(writer);
@@ -90,7 +90,7 @@ fn a_node_takes_no_write_for_itself_once_it_has_agreed_to_be_a_shard() {
 }
 
 #[test]
-fn a_cluster_is_not_added_while_a_member_is_away() {
+pub(crate) fn a_cluster_is_not_added_while_a_member_is_away() {
     let mut stage = Stage::new(2, 3);
     let [away, other] = stage.followers(1);
     let leader = stage.leader(1);
@@ -114,7 +114,7 @@ fn a_cluster_is_not_added_while_a_member_is_away() {
 }
 
 #[test]
-fn a_cluster_that_takes_a_write_while_it_agrees_is_refused_and_keeps_it() {
+pub(crate) fn a_cluster_that_takes_a_write_while_it_agrees_is_refused_and_keeps_it() {
     let mut stage = Stage::new(2, 3);
     let (leader, [late, other]) = (stage.leader(1), stage.followers(1));
     let writer = stage.send_in(2, late, "PING");

@@ -80,7 +80,7 @@ fn a_transaction_that_is_not_carried_out_subscribes_to_nothing() {
 }
 
 #[test]
-fn a_message_of_another_shard_that_follows_the_read_is_not_missed() {
+pub(crate) fn a_message_of_another_shard_that_follows_the_read_is_not_missed() {
     let mut shards = Shards::new(2);
     let ([channel, key], node) = ([0, 1].map(|of| shards.key_of(of)), follower(&shards, 0));
     let (client, leader) = (shards.0.connect(node), shards.leader(1));
@@ -126,7 +126,7 @@ fn it_gets_exactly_the_later_messages_whenever_the_leader_dies() {
 }
 
 #[test]
-fn it_gets_exactly_the_later_messages_while_its_slot_moves() {
+pub(crate) fn it_gets_exactly_the_later_messages_while_its_slot_moves() {
     let mut shards = Shards::new(2);
     let (key, node) = (name_in(8), follower(&shards, 0));
     let (operator, publisher) = (shards.0.connect(0), shards.0.connect(members(1).start));

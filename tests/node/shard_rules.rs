@@ -19,7 +19,7 @@ pub(crate) fn shows(scene: impl Fn() -> String, right: &str, mutants: &[(Mutant,
 }
 
 #[test]
-fn released_slots_are_not_served() {
+pub(crate) fn released_slots_are_not_served() {
     let mut stage = Stage::new(2, 1);
     stage.add(1);
     stage.until_released(0, 2);
@@ -33,7 +33,7 @@ fn released_slots_are_not_served() {
 
 /// With few keys the last slot is emptied key by key, and with many the key of the other slot is put back.
 #[test]
-fn a_flush_empties_no_slot_twice() {
+pub(crate) fn a_flush_empties_no_slot_twice() {
     for more in ["PING", "MSET K3a 1 K3b 1 K3c 1 K3d 1 K3e 1"] {
         let mut stage = Stage::new(2, 1);
         stage.ask(0, more);
@@ -52,7 +52,7 @@ fn a_flush_empties_no_slot_twice() {
 }
 
 #[test]
-fn a_flush_leaves_released_slots_to_their_next_owner() {
+pub(crate) fn a_flush_leaves_released_slots_to_their_next_owner() {
     let mut stage = Stage::new(2, 3);
     let (a, b, [guest, _]) = (stage.leader(0), stage.leader(1), stage.followers(0));
     stage.add(1);
@@ -76,7 +76,7 @@ fn a_flush_leaves_released_slots_to_their_next_owner() {
 }
 
 #[test]
-fn a_plan_that_is_lost_was_told_to_nobody() {
+pub(crate) fn a_plan_that_is_lost_was_told_to_nobody() {
     let mut stage = Stage::balanced(2, 3);
     let a = stage.leader(0);
     stage.mute_leader(0);
@@ -92,7 +92,7 @@ fn a_plan_that_is_lost_was_told_to_nobody() {
 }
 
 #[test]
-fn an_old_hint_does_not_replace_a_newer_one() {
+pub(crate) fn an_old_hint_does_not_replace_a_newer_one() {
     let mut stage = Stage::balanced(3, 1);
     // On the new link the first shard says again that it has given slot 3 to the second.
     stage.cluster.cut(0, 1);
@@ -101,7 +101,7 @@ fn an_old_hint_does_not_replace_a_newer_one() {
 }
 
 #[test]
-fn a_shard_stays_while_another_one_may_give_it_slots() {
+pub(crate) fn a_shard_stays_while_another_one_may_give_it_slots() {
     let mut stage = Stage::new(3, 1);
     stage.add(1);
     stage.run(300);
@@ -124,7 +124,7 @@ fn a_shard_stays_while_another_one_may_give_it_slots() {
 
 /// Slot 1 goes from shard 0 over shard 3 to shard 1, before shard 0 hears that it has arrived anywhere.
 #[test]
-fn a_shard_stays_while_another_one_waits_for_its_word() {
+pub(crate) fn a_shard_stays_while_another_one_waits_for_its_word() {
     let mut stage = Stage::new(4, 1);
     for shard in [1, 2] {
         stage.add(shard);
@@ -144,7 +144,7 @@ fn a_shard_stays_while_another_one_waits_for_its_word() {
 }
 
 #[test]
-fn a_write_whose_reply_is_lost_is_not_repeated() {
+pub(crate) fn a_write_whose_reply_is_lost_is_not_repeated() {
     let mut stage = Stage::balanced(2, 1);
     stage.cluster.stall(1, 0);
     let writer = stage.send(0, "INCR K2n");
@@ -155,7 +155,7 @@ fn a_write_whose_reply_is_lost_is_not_repeated() {
 }
 
 #[test]
-fn a_write_that_comes_late_on_an_earlier_link_is_dropped() {
+pub(crate) fn a_write_that_comes_late_on_an_earlier_link_is_dropped() {
     let mut stage = Stage::balanced(2, 1);
     let towards = stage.cluster.wires().filter(|(_, from, to)| (*from, *to) == (0, 1));
     stage.held = towards.map(|(wire, ..)| wire).collect();
@@ -166,7 +166,7 @@ fn a_write_that_comes_late_on_an_earlier_link_is_dropped() {
 }
 
 #[test]
-fn a_shard_that_has_restarted_does_not_deny_a_write() {
+pub(crate) fn a_shard_that_has_restarted_does_not_deny_a_write() {
     let mut stage = Stage::balanced(2, 1);
     stage.cluster.stall(1, 0);
     let writer = stage.send(0, "INCR K2n");
@@ -181,7 +181,7 @@ fn a_shard_that_has_restarted_does_not_deny_a_write() {
 }
 
 #[test]
-fn a_receipt_counts_when_it_is_committed() {
+pub(crate) fn a_receipt_counts_when_it_is_committed() {
     let mut stage = Stage::balanced(2, 3);
     let b = stage.leader(1);
     stage.mute_leader(1);
@@ -194,7 +194,7 @@ fn a_receipt_counts_when_it_is_committed() {
 }
 
 #[test]
-fn a_deposed_leader_answers_no_relayed_read() {
+pub(crate) fn a_deposed_leader_answers_no_relayed_read() {
     let mut stage = Stage::balanced(2, 3);
     let (b, followers) = (stage.leader(1), stage.followers(1));
     // Its followers take it for dead, and it does not notice.
@@ -210,7 +210,7 @@ fn a_deposed_leader_answers_no_relayed_read() {
 }
 
 #[test]
-fn a_round_waits_for_all_shards() {
+pub(crate) fn a_round_waits_for_all_shards() {
     let mut stage = Stage::balanced(2, 1);
     stage.cluster.stall(1, 0);
     let writer = stage.send(0, "INCR K2n;INCR K0n");
@@ -220,7 +220,7 @@ fn a_round_waits_for_all_shards() {
 }
 
 #[test]
-fn no_request_overtakes_one_that_was_refused() {
+pub(crate) fn no_request_overtakes_one_that_was_refused() {
     let mut stage = Stage::new(2, 3);
     let (a, b, [guest, _]) = (stage.leader(0), stage.leader(1), stage.followers(1));
     stage.ask(0, "SHARDS STOP");
@@ -253,7 +253,7 @@ fn writes_during_the_copy_follow_it() {
 
 /// The second attempt begins before the keys of the first one are deleted.
 #[test]
-fn a_flush_during_the_copy_begins_it_anew() {
+pub(crate) fn a_flush_during_the_copy_begins_it_anew() {
     let mut stage = Stage::new(2, 1);
     stage.ask(0, "SELECT 5;SET K2 other");
     stage.add(1);
@@ -266,7 +266,7 @@ fn a_flush_during_the_copy_begins_it_anew() {
 }
 
 #[test]
-fn a_flush_of_the_next_owner_takes_no_keys_that_are_arriving() {
+pub(crate) fn a_flush_of_the_next_owner_takes_no_keys_that_are_arriving() {
     let mut stage = Stage::new(2, 3);
     let (a, b, [guest, _]) = (stage.leader(0), stage.leader(1), stage.followers(1));
     stage.add(1);
@@ -306,7 +306,7 @@ fn a_release_that_is_lost_gives_no_slot_away() {
 }
 
 #[test]
-fn keys_are_kept_until_their_next_owner_has_committed_that_it_is() {
+pub(crate) fn keys_are_kept_until_their_next_owner_has_committed_that_it_is() {
     let mut stage = Stage::new(2, 3);
     let (a, b) = (stage.leader(0), stage.leader(1));
     stage.add(1);
@@ -329,7 +329,7 @@ fn word_is_lost() -> Stage {
 }
 
 #[test]
-fn slots_that_have_arrived_are_not_taken_again() {
+pub(crate) fn slots_that_have_arrived_are_not_taken_again() {
     let mut stage = word_is_lost();
     stage.cluster.heal();
     stage.until_owned(1, 3);
@@ -337,7 +337,7 @@ fn slots_that_have_arrived_are_not_taken_again() {
 }
 
 #[test]
-fn slots_come_back_only_when_they_were_dropped() {
+pub(crate) fn slots_come_back_only_when_they_were_dropped() {
     let mut stage = word_is_lost();
     assert_eq!(stage.ask(0, "SHARDS REMOVE 1"), "+OK");
     stage.run(200);
@@ -347,7 +347,7 @@ fn slots_come_back_only_when_they_were_dropped() {
 }
 
 #[test]
-fn a_watch_sees_a_key_that_came_and_went_before_its_slot_moved() {
+pub(crate) fn a_watch_sees_a_key_that_came_and_went_before_its_slot_moved() {
     let mut stage = Stage::new(2, 1);
     let watcher = stage.send(0, "WATCH K2lock");
     assert_eq!(stage.heard(watcher), "+OK");
@@ -360,7 +360,7 @@ fn a_watch_sees_a_key_that_came_and_went_before_its_slot_moved() {
 }
 
 #[test]
-fn no_power_failure_takes_a_move_back() {
+pub(crate) fn no_power_failure_takes_a_move_back() {
     for (victim, serves) in [(0, false), (1, true)] {
         let mut stage = Stage::new(2, 1);
         stage.add(1);

@@ -90,7 +90,7 @@ fn after_move(nodes: usize) -> Stage {
 }
 
 #[test]
-fn after_a_disaster_recovery_start_a_shard_serves_only_when_it_has_compared_its_slots() {
+pub(crate) fn after_a_disaster_recovery_start_a_shard_serves_only_when_it_has_compared_its_slots() {
     for nodes in [1, 3] {
         let mut stage = after_move(nodes);
         stage.stop(1);
@@ -111,7 +111,7 @@ fn after_a_disaster_recovery_start_a_shard_serves_only_when_it_has_compared_its_
 }
 
 #[test]
-fn a_shard_that_hears_of_later_owners_gives_its_slots_up_and_takes_the_later_plan() {
+pub(crate) fn a_shard_that_hears_of_later_owners_gives_its_slots_up_and_takes_the_later_plan() {
     for nodes in [1, 3] {
         let mut stage = after_move(nodes);
         stage.go_back(0, false);
@@ -126,7 +126,7 @@ fn a_shard_that_hears_of_later_owners_gives_its_slots_up_and_takes_the_later_pla
 }
 
 #[test]
-fn slots_that_a_shard_has_lost_are_reported_and_an_operator_gets_them_back_empty() {
+pub(crate) fn slots_that_a_shard_has_lost_are_reported_and_an_operator_gets_them_back_empty() {
     for (nodes, is_cold) in [(1, false), (3, true)] {
         let mut stage = after_move(nodes);
         stage.go_back(1, is_cold);
@@ -148,7 +148,7 @@ fn slots_that_a_shard_has_lost_are_reported_and_an_operator_gets_them_back_empty
 
 /// Slot 3 has gone over the second shard to the third one. Only the second one remembers that.
 #[test]
-fn keys_of_slots_that_no_other_shard_has_are_kept() {
+pub(crate) fn keys_of_slots_that_no_other_shard_has_are_kept() {
     let mut stage = after_move(1);
     stage.ask(0, "SHARDS STOP");
     stage.add(2);
@@ -212,7 +212,8 @@ fn a_move_of_database_2_that_is_given_up_after_it_has_ended_stays_ended() {
 }
 
 #[test]
-fn a_cluster_that_has_forgotten_that_it_is_a_shard_serves_nothing_until_it_is_one_again() {
+pub(crate) fn a_cluster_that_has_forgotten_that_it_is_a_shard_serves_nothing_until_it_is_one_again()
+{
     let mut stage = Stage::new(2, 3);
     stage.write(0, "K0 old K2 old");
     stage.run(500);

@@ -148,7 +148,7 @@ fn the_levels_keep_what_they_can_of_their_promises_while_a_shard_loses_members()
 }
 
 #[test]
-fn an_operation_for_this_shard_does_not_overtake_a_relayed_request() {
+pub(crate) fn an_operation_for_this_shard_does_not_overtake_a_relayed_request() {
     let mut shards = Shards::new(2);
     let (own, other) = (shards.key_of(0), shards.key_of(1));
     let requests = format!("MSET {other} 1 {own} 1\r\nSET {own} 2\r\nMGET {other} {own}");
@@ -156,7 +156,7 @@ fn an_operation_for_this_shard_does_not_overtake_a_relayed_request() {
 }
 
 #[test]
-fn a_write_in_doubt_does_not_replace_a_later_one() {
+pub(crate) fn a_write_in_doubt_does_not_replace_a_later_one() {
     let is_kept = |db| {
         let mut shards = Shards::new(2);
         let (key, host, [other, _]) = (shards.key_of(1), shards.leader(1), shards.followers(1));
@@ -192,7 +192,7 @@ fn a_write_is_not_in_doubt_because_its_host_hands_over_the_lead() {
 }
 
 #[test]
-fn a_write_wins_over_earlier_ones_of_its_node_at_another_host() {
+pub(crate) fn a_write_wins_over_earlier_ones_of_its_node_at_another_host() {
     let mut shards = Shards::new(2);
     let (key, host, client) = (shards.key_of(1), shards.leader(1), shards.connect_to(2, 1));
     shards.0.set_clock(host, 20_000);
@@ -207,7 +207,7 @@ fn a_write_wins_over_earlier_ones_of_its_node_at_another_host() {
 }
 
 #[test]
-fn a_node_that_has_lost_its_disk_does_not_take_itself_for_the_only_shard() {
+pub(crate) fn a_node_that_has_lost_its_disk_does_not_take_itself_for_the_only_shard() {
     let mut shards = Shards::new(2);
     let (key, leader, [node, other]) = (shards.key_of(0), shards.leader(1), shards.followers(1));
     // A member with a full disk is not handed the leadership.

@@ -149,7 +149,7 @@ fn a_shard_that_joins_takes_the_users_and_the_password_file_of_the_first() {
 }
 
 #[test]
-fn connections_of_the_empty_cluster_get_nothing_of_the_keys() {
+pub(crate) fn connections_of_the_empty_cluster_get_nothing_of_the_keys() {
     let mut shards = Shards::apart(2);
     let clients = Vec::from_iter(SECOND.map(|node| shards.0.connect(node)));
     clients.iter().for_each(|client| assert_eq!(shards.say(*client, "PING"), "+PONG"));
@@ -170,7 +170,7 @@ fn connections_of_the_empty_cluster_get_nothing_of_the_keys() {
 }
 
 #[test]
-fn a_shard_gets_no_slots_while_a_member_lacks_the_users() {
+pub(crate) fn a_shard_gets_no_slots_while_a_member_lacks_the_users() {
     let mut shards = Shards::apart(2);
     let away = 3 + (shards.leader(1) + 1) % 3;
     assert_eq!(shards.ask(0, "CONFIG SET requirepass w"), "+OK");
@@ -224,7 +224,7 @@ fn a_script_reaches_the_first_shard_although_its_node_has_stopped_before() {
 }
 
 #[test]
-fn a_shard_that_was_away_lets_no_deleted_user_in() {
+pub(crate) fn a_shard_that_was_away_lets_no_deleted_user_in() {
     let mut shards = Shards::new(2);
     assert_eq!(shards.ask(4, "ACL SETUSER ann on >a ~* +@all"), "+OK");
     let flushed = load(&mut shards, 4, 1);
@@ -244,7 +244,7 @@ fn a_shard_that_was_away_lets_no_deleted_user_in() {
 }
 
 #[test]
-fn a_member_that_has_heard_less_brings_no_user_back() {
+pub(crate) fn a_member_that_has_heard_less_brings_no_user_back() {
     let mut shards = Shards::new(2);
     let leader = shards.leader(1);
     let [informed, late] = [1, 2].map(|ahead| 3 + (leader + ahead) % 3);
@@ -270,7 +270,7 @@ fn a_member_that_has_heard_less_brings_no_user_back() {
 }
 
 #[test]
-fn a_leader_that_has_missed_a_deletion_does_not_undo_it() {
+pub(crate) fn a_leader_that_has_missed_a_deletion_does_not_undo_it() {
     let (mut catalog, at) = (Catalog::default(), |hlc| Version::at(hlc, NodeId(0), 1));
     catalog.merge(b"ann", at(6), None);
     catalog.merge(b"ann", at(5), Some(b"on"));
@@ -310,7 +310,7 @@ fn scripts_reach_all_nodes_and_a_flush_takes_them_everywhere() {
 }
 
 #[test]
-fn a_flush_that_is_heard_of_late_spares_a_later_load() {
+pub(crate) fn a_flush_that_is_heard_of_late_spares_a_later_load() {
     let mut shards = Shards::new(2);
     let earlier = load(&mut shards, 4, 1);
     part(&mut shards, FIRST, SECOND);

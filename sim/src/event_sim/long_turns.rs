@@ -104,9 +104,8 @@ impl World<'_> {
             return;
         }
         let trusted = members.peers().filter(|peer| leader == members.me() || leader == *peer);
-        let hosts = trusted.map(|peer| self.membership.host_at(members.address(peer)));
-        // A member whose machine is gone may have been the last one that this node has heard.
-        let Some(trusted) = hosts.collect::<Option<Vec<_>>>() else { return };
+        let hosts = trusted.flat_map(|peer| self.membership.hosts_ever_at(members.address(peer)));
+        let trusted = Vec::from_iter(hosts);
         self.note_claim(host.hearing.check(
             id,
             &trusted,

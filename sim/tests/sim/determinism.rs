@@ -115,7 +115,7 @@ fn a_different_hash_is_reported() {
 
 #[test]
 fn a_batch_prints_its_counts() {
-    let output = run(&["--seeds", "2", "--from", "4"]);
+    let output = run(&["--seeds", "2", "--from", "6"]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert!(text.contains("2 seeds") && text.contains("0 failures"), "{text}");

@@ -8,7 +8,13 @@ use std::{
 use base::probe::Mutant;
 use sim::mutants::OTHERS_HEADING;
 
-const FOLDERS: [&str; 4] = ["sim/disk/tests", "sim/raft/tests", "sim/tests", "tests/node"];
+const FOLDERS: [&str; 5] = [
+    "sim/disk/tests",
+    "sim/raft/tests",
+    "sim/tests",
+    "src/server/node/shards/pubsub/incoming",
+    "tests/node",
+];
 const INTRODUCTION: &str = "\
 Each of these is planted by the tests in the listed files, which fail unless the bug is found. Written by
 `UPDATE_DOCS=1 cargo test -p sim kills`.
@@ -39,7 +45,9 @@ fn the_bugs_outside_the_kill_table_are_listed_with_their_tests() {
 
 fn row(mutant: Mutant, tests: &[(PathBuf, String)]) -> String {
     let uses = [',', ')', ']'].map(|next| format!("Mutant::{mutant:?}{next}"));
-    let planting = tests.iter().filter(|(_, code)| uses.iter().any(|it| code.contains(it)));
+    let listed = format!(" {mutant:?} => ");
+    let plants = |code: &str| uses.iter().chain([&listed]).any(|it| code.contains(it));
+    let planting = tests.iter().filter(|(_, code)| plants(code));
     let files = Vec::from_iter(planting.map(|(path, _)| format!("`{}`", path.display())));
     assert!(!files.is_empty(), "no test plants {}", mutant.name());
     format!("| {} | {} | {} |\n", mutant.name(), mutant.what(), files.join(", "))

@@ -1,9 +1,12 @@
 //! The catalog: the users and shared settings of a cluster with several shards, as the first shard has logged them
 //! (S7). The users in the log of any cluster have the same form, without the settings.
 
-use crate::record::{
-    Version,
-    fields::{Body, Fields},
+use crate::{
+    probe::{Mutant, planted},
+    record::{
+        Version,
+        fields::{Body, Fields},
+    },
 };
 use std::{collections::BTreeMap, fmt};
 
@@ -84,7 +87,7 @@ impl Catalog {
 
     /// Merges in one of the leader's records, unless the catalog has a later version from an earlier leader.
     pub fn merge(&mut self, key: &[u8], version: Version, value: Option<&[u8]>) {
-        if version > self.version(key) {
+        if version > self.version(key) || planted(Mutant::RevivesUsers) {
             self.entries.insert(key.into(), CatalogEntry { version, value: value.map(Box::from) });
         }
     }

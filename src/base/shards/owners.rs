@@ -3,6 +3,7 @@
 
 use super::slots::{SlotSet, Slots};
 use crate::{
+    probe::{Mutant, planted},
     record::fields::{Body, Fields},
     slot::SLOTS_MAX,
 };
@@ -83,7 +84,7 @@ impl Owners {
     pub fn merge(&mut self, other: &Self) -> bool {
         let merged = self.combined(other.0.iter().map(|(end, _)| *end), |slot| {
             let (own, others) = (self.of(slot), other.of(slot));
-            if others.epoch > own.epoch { others } else { own }
+            if others.epoch > own.epoch || planted(Mutant::BelievesLastHint) { others } else { own }
         });
         std::mem::replace(self, merged) != *self
     }

@@ -44,6 +44,8 @@ struct Machine {
     /// The address on which the machine listens. `None` before a configuration lists it, and once it is permanently
     /// gone.
     address: Option<MemberAddress>,
+    /// The ports on which it has listened before it was scrapped or got another member.
+    former_ports: Vec<u16>,
     /// With shards, the membership with which the node starts while its disk is empty.
     initial: Option<Members>,
     has_moved: bool,
@@ -60,6 +62,13 @@ struct Machine {
     leaves_us: Option<u64>,
     /// Whether the member was removed as dead, without handing over its data.
     is_dropped: bool,
+}
+
+impl Machine {
+    fn set_address(&mut self, address: Option<MemberAddress>) {
+        let former = std::mem::replace(&mut self.address, address);
+        self.former_ports.extend(former.map(|former| former.port()));
+    }
 }
 
 impl Membership {
@@ -85,7 +94,7 @@ impl Membership {
 
     /// Makes a machine the member of a shard that `members` describes.
     pub(super) fn install(&mut self, id: usize, members: Members) {
-        self.machines[id].address = Some(members.address(members.me()).clone());
+        self.machines[id].set_address(Some(members.address(members.me()).clone()));
         self.machines[id].initial = Some(members);
     }
 
@@ -116,6 +125,12 @@ impl Membership {
     pub(super) fn host_at(&self, address: &MemberAddress) -> Option<usize> {
         let listens = |own: &MemberAddress| own.port() == address.port();
         self.machines.iter().position(|machine| machine.address.as_ref().is_some_and(listens))
+    }
+
+    /// Returns the machines that listen at an address, or have done so.
+    pub(super) fn hosts_ever_at(&self, address: &MemberAddress) -> impl Iterator<Item = usize> {
+        let has_listened = |id: &usize| self.machines[*id].former_ports.contains(&address.port());
+        (0..self.machines.len()).filter(has_listened).chain(self.host_at(address))
     }
 
     /// Returns `id` if that machine exists, otherwise an existing machine to use instead.
@@ -268,7 +283,7 @@ impl World<'_> {
     /// Turns a machine off permanently.
     pub(super) fn scrap(&mut self, id: usize) {
         self.end_incarnation(id, id.is_multiple_of(2));
-        self.membership.machines[id].address = None;
+        self.membership.machines[id].set_address(None);
     }
 
     /// Destroys a machine, provided that the intact remaining voters are a majority or, with `fatal`, that at least one

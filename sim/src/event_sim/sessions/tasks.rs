@@ -13,7 +13,7 @@ use super::{
     step::{Next, NodeView, View},
 };
 use crate::{
-    case::{Case, FaultClass, FaultKind, Feature, Features, Op, Port, Remedy, Session, Task},
+    case::{Case, Feature, Features, Op, Port, Session, Task},
     node_config::{MASTER_NAME, port_of},
     oracle::{Failure, Kind},
 };
@@ -35,6 +35,8 @@ pub(in crate::event_sim) struct Tasks<'c> {
     sent: i64,
     /// Whether other clients may delete the counter.
     is_flushed: bool,
+    /// Until when a failover that an operator has requested may take place.
+    pub(in crate::event_sim) failover_until_us: u64,
     /// The ports that have given a client what it asked for.
     pub(in crate::event_sim) used: Features,
     pub(in crate::event_sim) revocations: Revocations,
@@ -70,6 +72,7 @@ impl<'c> Tasks<'c> {
             seen: 0,
             sent: 0,
             is_flushed,
+            failover_until_us: 0,
             used: Features::default(),
             revocations: Revocations::default(),
             searches: Searches::new(case),
@@ -143,7 +146,9 @@ impl<'c> Tasks<'c> {
                 self.check_counter(progress, *value, progress.seen_before + 1, view)?;
             }
             (Task::Pause { .. }, [Answer::Ok]) => return Ok(self.try_write(progress, view)),
-            (Task::Pause { for_ms, .. }, [Answer::Ok, Answer::Integer(_)]) => {
+            (Task::Pause { for_ms, .. }, [Answer::Ok, Answer::Integer(_)])
+                if !self.may_fail_over(progress) =>
+            {
                 check_pause(progress, *for_ms, view)?;
             }
             (Task::ReadOnly, [Answer::Ok, Answer::Ok, stale, Answer::Ok, fresh]) => {
@@ -244,18 +249,17 @@ impl<'c> Tasks<'c> {
         let node = members.start + (progress.session.node + 1) % members.len();
         let (before, now) = (progress.before.nodes[node], view.nodes[node]);
         let has_stayed = now.listens && before.incarnation == now.incarnation;
-        let may_end = self.case.faults.iter().any(|fault| {
-            fault.kind.class() == FaultClass::Failover
-                || matches!(
-                    fault.kind,
-                    FaultKind::RunawayScript { remedy: Some(Remedy::Failover), .. }
-                )
-        });
+        let may_end = self.may_fail_over(progress);
         if !has_stayed || may_end || !self.has_fixed_members() {
             return Next::Close;
         }
         progress.stage = Stage::Held(node);
         Next::SendTo(node, self.increment())
+    }
+
+    /// Whether a requested failover may have taken place since the session began.
+    const fn may_fail_over(&self, progress: &Progress) -> bool {
+        self.failover_until_us > progress.before.now_us
     }
 
     /// Takes the next reply to SNAPSHOT. The first is the shard state, which is empty without shards.

@@ -56,7 +56,7 @@ impl World<'_> {
     }
 
     /// Whether all members of this node's cluster serve, and none has lost data or has a damaged disk.
-    pub(super) fn is_intact(&self, node: usize) -> bool {
+    pub(in crate::event_sim) fn is_intact(&self, node: usize) -> bool {
         let counts = |node: &Node| {
             node.votes()
                 && node.raft().promise().data_loss == DataLoss::None

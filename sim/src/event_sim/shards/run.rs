@@ -483,6 +483,7 @@ impl Run<'_> {
             ("replies in database 2", self.levels[1].answered),
             ("searches", self.world.sessions.tasks.searches.checked),
             ("subscriptions in transactions", self.pubsub.subscribers.transactions),
+            ("subscriptions ended", self.pubsub.subscribers.unsubscriptions),
         ];
         report.coverage.seen.extend(counts.map(|(what, count)| (what.to_owned(), count)));
         for step in MoveStep::ALL {

@@ -13,6 +13,7 @@ use crate::{
     store::ScanCursor,
 };
 use base::{
+    probe::{Mutant, planted},
     proto::Args,
     shards::{ShardId, ShardState, Slots},
     slot::Slot,
@@ -164,6 +165,11 @@ impl Requests {
             // Only the router waits for the other shards.
             Route::Libraries => shard_state.me == ShardId::FIRST && is_relayed,
             Route::Slot(slot) if shard_state.serves(slot.0) => return Verdict::Here(Some(slot)),
+            Route::Slot(slot)
+                if planted(Mutant::ServesReleased) && shard_state.holding.has_released(slot.0) =>
+            {
+                return Verdict::Here(Some(slot));
+            }
             Route::Slot(_) => false,
             Route::Split => {
                 let keys = self.called(at).keys_of(self.args(at));
@@ -191,7 +197,9 @@ impl Requests {
 
     fn is_whole_here(&self, at: usize, shard_state: &ShardState) -> bool {
         // A flush would also remove the keys of released slots, which the next owner may still need.
-        let is_held_up = self.may_write(at) && shard_state.holding.released.is_some();
+        let is_held_up = self.may_write(at)
+            && shard_state.holding.released.is_some()
+            && !planted(Mutant::FlushesReleased);
         match &self.context.extent {
             Extent::Cluster => false,
             Extent::Shard => !is_held_up && !self.called(at).reads_index(),
@@ -206,4 +214,5 @@ fn is_active(ShardState { me, holding, .. }: &ShardState) -> bool {
     let is_released = |run: &Slots| holding.released.as_ref().is_some_and(|of| of.slots == *run);
     *me == ShardId::FIRST
         || holding.owners.runs().any(|(run, owner)| owner.shard == *me && !is_released(&run))
+        || planted(Mutant::PublishesWithoutSlots)
 }

@@ -276,6 +276,10 @@ impl Requests {
                 replies.end(None);
                 Ok(false)
             }
+            Verdict::Elsewhere if planted(Mutant::PassesRefused) && !tx.may_share => {
+                replies.end(None);
+                Ok(false)
+            }
             Verdict::Elsewhere => Err(Stop::Elsewhere),
             Verdict::Here(slot) => {
                 tx.scope.slot = slot;

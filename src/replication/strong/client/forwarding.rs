@@ -247,7 +247,9 @@ fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: 
 /// Whether the first request spans several shards, including this one.
 #[cold]
 fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
-    let Some(shard_state) = tables.sharded() else { return false };
+    let Some(shard_state) = tables.sharded().filter(|_| !planted(Mutant::SplitsPastFence)) else {
+        return false;
+    };
     match requests.route(*first, tables.slots()) {
         Route::Every | Route::Libraries => true,
         Route::Split => {

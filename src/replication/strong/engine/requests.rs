@@ -648,7 +648,12 @@ impl Engine {
             }
             ReplyPath::Origin { origin, number, last_write, logged } => {
                 let due = only_saw.map_or(Due::Committed(at.index), |saw| {
-                    Due::Confirmed(self.log.raft.confirm(), saw)
+                    let round = if planted(Mutant::RelaysUnconfirmed) {
+                        Round(0)
+                    } else {
+                        self.log.raft.confirm()
+                    };
+                    Due::Confirmed(round, saw)
                 });
                 leader.origins.respond(due, origin, number, Response::Replies(replies));
                 if last_write.is_some() {

@@ -66,7 +66,7 @@ impl Arrival {
         Self {
             origin,
             attempt,
-            uncleared: slots.clone(),
+            uncleared: if planted(Mutant::ImportsOverLeftovers) { 0..0 } else { slots.clone() },
             slots,
             epoch,
             is_released,
@@ -110,17 +110,20 @@ impl Arrival {
             return Some(Progress::Refused(Obstacle::Disturbed));
         };
         let known = || shard_state.holding.owners.within(&self.slots).map(|(_, owner)| owner);
-        if known().any(|owner| owner.epoch >= self.epoch) {
+        if known().any(|owner| owner.epoch >= self.epoch) && !planted(Mutant::ImportsOverOwned) {
             return Some(Progress::Owned);
         }
         // The slots may come back before this shard has learned that they had arrived at the other shard.
         let is_own = known().any(|owner| owner.shard == shard_state.me && owner.epoch < self.epoch);
         let is_flushed = tables.rearranged() != self.rearranged;
-        if is_own || is_flushed {
+        if (is_own && !planted(Mutant::ImportsOverReleased))
+            || (is_flushed && !planted(Mutant::ImportsOverFlush))
+        {
             return Some(Progress::Refused(Obstacle::Disturbed));
         }
         let adds = self.waiting.front().is_some_and(|next| size_of_step(&next.step) > 0);
-        (is_full && adds && !self.is_released).then_some(Progress::Refused(Obstacle::Full))
+        (is_full && adds && !self.is_released && !planted(Mutant::ImportsWhenFull))
+            .then_some(Progress::Refused(Obstacle::Full))
     }
 
     /// Deletes some old keys or, once they are gone, imports the next message.
@@ -196,6 +199,7 @@ impl Arrival {
     /// Tells the previous owner about progress once that is committed, or about a refusal at once.
     pub(super) fn report(&self, progress: Progress, log: &RaftLog, origins: &mut Origins) {
         let due = match progress {
+            Progress::Owned if planted(Mutant::SaysOwnedEarly) => Due::Now,
             Progress::Owned | Progress::Taken(_) => Due::all_committed(log),
             Progress::Refused(_) => Due::Now,
         };

@@ -419,6 +419,7 @@ impl Departure {
                 self.push_tail(&change, limits);
             }
             !matches!(change, Change::Flush { .. } | Change::Swap { .. })
+                || planted(Mutant::MovesOverFlush)
         });
         self.largest_entry = self.largest_entry.max(self.tail_size - size_before);
         is_whole

@@ -12,6 +12,7 @@ use crate::{
     turn::Turn,
 };
 use base::{
+    probe::{Mutant, planted},
     shards::Slots,
     time::{Earliest, Instant},
 };
@@ -154,7 +155,7 @@ impl Moves {
                 .shard_state()
                 .is_none_or(|own| own.holding.owners.of(slot).shard == own.me);
             let is_arriving = self.arrivals.iter().any(|arrival| arrival.slots.contains(&slot));
-            let is_kept = is_own || is_arriving;
+            let is_kept = is_own || (is_arriving && !planted(Mutant::ClearsArriving));
             if !is_kept && !log.change_silently(turn, |tx| tx.clear_slot(slot, &mut budget)) {
                 self.throttle.on_cleared(now);
                 break;

@@ -9,7 +9,10 @@ use crate::{
     request_id::{OriginId, RequestId},
     shard::{logged_replies::LoggedReplies, transfer::Progress},
 };
-use base::record::Version;
+use base::{
+    probe::{Mutant, planted},
+    record::Version,
+};
 use data::{
     command::Spec,
     tx::{Replies, Requests, Timing},
@@ -99,7 +102,11 @@ impl Origins {
     /// other leader can commit those requests then.
     pub(crate) fn answer_inquiries(&mut self, log: &RaftLog, logged: &LoggedReplies) {
         for Inquiry { origin, number, since } in std::mem::take(&mut self.inquiries) {
-            let due = Due::all_committed(log);
+            let due = if planted(Mutant::AnswersInquiryEarly) {
+                Due::Now
+            } else {
+                Due::all_committed(log)
+            };
             let replies = logged.find(RequestId::of_origin(origin, number), since);
             self.respond(due, origin, number, replies.map_or(Response::Unknown, Response::Replies));
         }

@@ -1,6 +1,6 @@
 //! The Pub/Sub messages of recently committed entries. Each member keeps them for a while, so that any later leader can
 //! resume the stream to the nodes of other shards where the previous one stopped
-//! (`docs/internals/shards-pubsub.md#pubsub-between-shards`).
+//! (`docs/internals/shards.md#pubsub-between-shards`).
 //!
 //! ```text
 //!   kind 20, shard u16, its entry u64, the entry of this note u64      see [`Succession`]
@@ -8,6 +8,7 @@
 //! ```
 
 use base::{
+    probe::{Mutant, planted},
     record::fields::{Body, Fields},
     shards::{ShardId, Slots},
     time::{Instant, Millis},
@@ -65,7 +66,7 @@ struct Kept {
 }
 
 impl Succession {
-    pub(crate) fn encode(self, changes: &mut Vec<u8>) {
+    pub fn encode(self, changes: &mut Vec<u8>) {
         let (Self { from: (shard, released), at }, mut bytes) = (self, Vec::new());
         Body::of(&mut bytes).u16(shard.0).u64(released.0).u64(at.0);
         Change::encode_note(SUCCESSION, &[&bytes], changes);
@@ -119,6 +120,8 @@ impl Backlog {
     /// snapshot the entries are not available, and the backlog starts empty.
     pub(crate) fn follow(&mut self, now: Instant, raft: &Raft, committed: Index) {
         self.trim(now);
+        let is_hasty = planted(Mutant::FeedsUncommitted) && raft.leads().is_some();
+        let committed = if is_hasty { raft.last().index } else { committed };
         while self.last != committed {
             let next = self.last.next();
             match raft.entry(next).filter(|_| next <= committed).map(|entry| &entry.payload) {

@@ -1,5 +1,5 @@
 //! The messages between a node whose clients cache keys and the leader of another shard
-//! (`docs/internals/shards-pubsub.md#client-side-caching-across-shards`).
+//! (`docs/internals/shards.md#client-side-caching-across-shards`).
 
 use data::{messages::Reader, store::strong::StrongDb};
 use net::encoding::{Encoding, Fields, Flagged, Long, Plain, Repeated};

@@ -1,6 +1,10 @@
 //! Decides which changes in a log invalidate client caches, as far as that depends on shards.
 
-use base::{shards::ShardState, slot::Slot};
+use base::{
+    probe::{Mutant, planted},
+    shards::ShardState,
+    slot::Slot,
+};
 use data::store::strong::Change;
 
 /// The last shard state among the changes seen, provided that no changes were skipped since.
@@ -29,5 +33,6 @@ impl Served {
 /// Whether a shard state invalidates all cached keys. Released slots change at their next owner from then on, and an
 /// empty cluster that joins starts to serve the keys of all shards.
 fn outdates_caches(shard_state: &ShardState) -> bool {
-    shard_state.holding.released.is_some() || shard_state.is_joining()
+    (shard_state.holding.released.is_some() && !planted(Mutant::CachesReleased))
+        || (shard_state.is_joining() && !planted(Mutant::CachesEmptyCluster))
 }

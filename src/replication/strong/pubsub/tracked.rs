@@ -1,5 +1,5 @@
 //! The keys that clients at other shards may have cached
-//! (`docs/internals/shards-pubsub.md#client-side-caching-across-shards`). Only a leader has this state, for one term
+//! (`docs/internals/shards.md#client-side-caching-across-shards`). Only a leader has this state, for one term
 //! and one link of each origin node. It examines no entries while no origin node has registered anything.
 
 use super::{
@@ -7,6 +7,7 @@ use super::{
     served::Served,
 };
 use crate::request_id::OriginId;
+use base::probe::{Mutant, planted};
 use data::{
     messages::{Listening, Reader},
     store::strong::{Change, StrongDb},
@@ -71,7 +72,9 @@ impl Tracked {
         match interest {
             Interest::Forget(serial, keys) => {
                 // The origin node may not know yet that a script has read one of these keys again.
-                let is_informed = |registration: &Registration| registration.read_at <= serial;
+                let is_informed = |registration: &Registration| {
+                    registration.read_at <= serial || planted(Mutant::ForgetsScriptReads)
+                };
                 if self.registrations.get(&origin).is_some_and(is_informed) {
                     keys.iter().for_each(|key| self.retain(key, |(other, _)| other != origin));
                 }

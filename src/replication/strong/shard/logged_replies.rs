@@ -6,7 +6,10 @@ use crate::{
     format::notes::Note,
     request_id::{RequestId, Sender},
 };
-use base::time::{Instant, Millis};
+use base::{
+    probe::{Mutant, planted},
+    time::{Instant, Millis},
+};
 use data::tx::Replies;
 use raft::Index;
 use std::collections::VecDeque;
@@ -107,8 +110,8 @@ impl LoggedReplies {
     /// outcome is unknown. The batch's other requests are in no applied entry.
     pub(crate) fn find(&self, id: RequestId, since: Index) -> Option<Replies> {
         let mut later = self.kept.iter().rev().take_while(|batch| batch.index > since);
-        let found = later.find(|batch| batch.id == id);
-        let is_whole = self.known_after <= since;
+        let found = later.find(|batch| batch.id == id && !planted(Mutant::ForgetsReceipts));
+        let is_whole = self.known_after <= since || planted(Mutant::TrustsMissingReceipts);
         found.map(|batch| batch.replies.clone()).or_else(|| is_whole.then(Replies::default))
     }
 }

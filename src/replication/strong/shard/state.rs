@@ -74,7 +74,7 @@ impl Shard {
         is_relayed: bool,
         headroom: Option<&Headroom>,
     ) -> Option<&'static str> {
-        if is_relayed && planted(Mutant::HostsWhenFull) {
+        if planted(if is_relayed { Mutant::HostsWhenFull } else { Mutant::LeadsWhenFull }) {
             return None;
         }
         let own = self.shortage.filter(|_| is_relayed || self.is_one_of_several());
@@ -128,7 +128,9 @@ impl Shard {
         }
         let newer = tables.logged_shard_state().filter(|(version, _)| {
             // A follower's tables contain only committed changes, also while they load a snapshot.
-            let is_committed = *version <= log.committed_version() || !log.is_whole();
+            let is_committed = *version <= log.committed_version()
+                || !log.is_whole()
+                || planted(Mutant::TellsUncommittedOwners);
             is_committed && self.committed.as_ref().is_none_or(|(known, _)| known != version)
         });
         if newer.is_some() {
@@ -139,7 +141,7 @@ impl Shard {
             // This node is about to take part in the election that makes the versions jump.
             _ if log.raft.promise().data_loss == DataLoss::Accepted => true,
             Some(committed) => has_jumped_since(committed, log),
-            None => shard_state.is_sharded(),
+            None => shard_state.is_sharded() && !planted(Mutant::WritesWhileJoining),
         });
         self.was_unverified = Self::is_unverified(log, tables);
         self.is_held = self.was_unverified || is_awaited || self.is_forgotten;

@@ -429,7 +429,8 @@ impl Accounts {
 
     /// Replaces all users of this node with those of `catalog`, and applies them to open connections.
     pub(crate) fn follow(&mut self, now: Now, catalog: &Arc<Catalog>, table: &mut Connections) {
-        let joins = self.catalog.replace(Arc::clone(catalog)).is_none();
+        let joins =
+            self.catalog.replace(Arc::clone(catalog)).is_none() && !planted(Mutant::KeepsOldLogins);
         self.drop_replaced(catalog, table);
         self.stamp = catalog.users_stamp();
         let listed = catalog.entries.keys().map(|name| &**name).filter(|name| is_user(name));

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::capacity::disk::Fullness;
 use base::{
+    probe::{Mutant, planted},
     record::{Db, Version, hlc_ms},
     time::Millis,
 };
@@ -127,7 +128,7 @@ impl CatalogWriter<'_> {
     pub(crate) fn flush_scripts_of(&mut self, at_ms: u64) {
         for hash in self.accounts.scripts.hashes() {
             let loaded_ms = self.accounts.scripts.peek(&hash).and_then(|cached| cached.loaded_ms);
-            if loaded_ms.is_some_and(|ms| ms >= at_ms) {
+            if loaded_ms.is_some_and(|ms| ms >= at_ms) && !planted(Mutant::FlushesLaterLoad) {
                 self.accounts.scripts.unshared.insert(hash);
             } else if self.forget(&hash).is_err() {
                 self.accounts.scripts.remove(&hash);

@@ -43,7 +43,7 @@ pub(super) fn check_open_requests(link: LinkId, strong: &mut Engine, table: &mut
         let is_allowed = client.connection.renew_permission(&mut batch.requests, batch.first);
         is_revoked |= (is_held || batch.reads_all_keys()) && !is_allowed;
     }
-    if is_revoked && !planted(Mutant::ServesRevokedUser) {
+    if is_revoked && !planted(Mutant::ServesRevokedUser) && !planted(Mutant::KeepsOldLogins) {
         close(link, table);
     }
 }

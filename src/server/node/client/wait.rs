@@ -292,7 +292,8 @@ impl Waits {
         replica: &Replica,
         strong: &mut Engine,
     ) {
-        let abroad = strong.routed_replication(caller.0);
+        let abroad =
+            strong.routed_replication(caller.0).filter(|_| !planted(Mutant::WaitIgnoresRelayed));
         let local = local.map(|needed| match abroad {
             Some(_) => LocalWait { needed, holds: LocalCondition::Perhaps },
             None => LocalWait::new(needed, wrote, members, strong),

@@ -14,6 +14,7 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
+    probe::{Mutant, planted},
     record::{Db, NodeId},
     shards::{Catalog, ShardId, ShardState},
     time::Now,
@@ -45,7 +46,8 @@ macro_rules! local_status {
             all_are_here: $node
                 .peers
                 .iter()
-                .all(|peer| peer.votes_in_reach() && peer.stream(&$node.replica).is_whole()),
+                .all(|peer| peer.votes_in_reach() && peer.stream(&$node.replica).is_whole())
+                || planted(Mutant::JoinsWithoutMember),
             in_reach: $node.peers.in_reach(),
             is_cut_off: !$node.peers.have_quorum(),
             protocol: $node.cluster.own_protocol(),
@@ -328,9 +330,11 @@ impl Node {
     /// member whose catalog may be older than this node's.
     pub(crate) fn read_catalog(&mut self, now: Now) {
         let stored = catalog_writer!(self, now).stored_catalog();
-        if let Some(catalog) = stored.filter(|it| self.is_newer(it)) {
+        if let Some(catalog) =
+            stored.filter(|it| self.is_newer(it) || planted(Mutant::TakesOlderRoster))
+        {
             let accounts = &mut self.clients.accounts;
-            if accounts.catalog().is_none() {
+            if accounts.catalog().is_none() && !planted(Mutant::StartsWithOldUsers) {
                 accounts.admission.await_first_shard();
             }
             self.follow_catalog(now, &Arc::new(catalog));

@@ -6,6 +6,7 @@
 //! gets them.
 
 use base::{
+    probe::{Mutant, planted},
     shards::{ShardId, Slots},
     slot::Slot,
     time::Instant,
@@ -61,7 +62,8 @@ impl Held {
     /// Handles the release of `slots` by a shard. If they include the transaction's slot, the transaction will run
     /// later and on another shard, so this shard's held messages came before it.
     pub(super) fn on_released(&mut self, shard: ShardId, slots: &Slots) {
-        if self.slot.is_some_and(|slot| slots.contains(&slot.0)) {
+        if self.slot.is_some_and(|slot| slots.contains(&slot.0)) && !planted(Mutant::IgnoresRelease)
+        {
             self.drop_earlier(shard);
         }
     }
@@ -69,7 +71,7 @@ impl Held {
     /// Returns the messages that the client gets. `place` is the shard whose log contains the transaction, or `None` if
     /// no log does.
     pub(super) fn release(mut self, place: Option<ShardId>) -> Vec<u8> {
-        match place {
+        match place.filter(|_| !planted(Mutant::DropsHeldMessages)) {
             Some(shard) => self.drop_earlier(shard),
             None => self.items.retain(|item| item.early.is_none()),
         }

@@ -12,6 +12,7 @@ use crate::{
 };
 use base::{
     limits::Timing,
+    probe::{Mutant, planted},
     shards::{Owners, ShardId},
     slot::Slot,
     time::{Instant, Now},
@@ -112,6 +113,7 @@ impl Trackers {
         table: &mut Connections,
     ) {
         let mut unverified = BTreeSet::from_iter(strong.events_mut().take_relayed());
+        unverified.retain(|_| !planted(Mutant::TrustsRelayedReads));
         for LostInvalidations { clients, prefixes_after } in
             caches.hand_out(|notice| self.on_notice(notice, strong, table))
         {

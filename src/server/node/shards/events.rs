@@ -15,6 +15,7 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
+    probe::{Mutant, planted},
     protocol::Protocol,
     shards::{Phase, ShardId, TargetAssignment},
     time::Instant,
@@ -41,7 +42,8 @@ impl Shards {
         // close each other.
         let has_joined =
             shard_link.state.as_ref().is_some_and(|state| is_of(state, assignment, shard));
-        let is_probe = joins(assignment, shard) && !has_joined;
+        let is_probe =
+            joins(assignment, shard) && !has_joined && !planted(Mutant::NamesItselfEarly);
         let Some(opened) = shard_link.on_opened(now, link, is_probe, &self.timing) else {
             return self.actions.push_back(Action::Close(link));
         };
@@ -83,7 +85,9 @@ impl Shards {
         let Frame::Shard { origin_id: origin, cluster, shard, assignment, address } = hello else {
             return;
         };
-        self.close_origin(OriginId(origin), (strong, tables));
+        if !planted(Mutant::KeepsEarlierLink) {
+            self.close_origin(OriginId(origin), (strong, tables));
+        }
         if !self.origins.has_room() {
             return self.actions.push_back(Action::Close(link));
         }

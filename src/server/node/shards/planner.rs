@@ -8,6 +8,7 @@ use super::{
 use crate::monitoring::problems::size;
 use base::{
     members::Votes,
+    probe::{Mutant, planted},
     protocol::Protocol,
     record::Version,
     shards::{Catalog, Phase, Shard, ShardId, TargetAssignment},
@@ -62,8 +63,13 @@ impl Planner<'_> {
                 listed.token = state.role.token;
             }
             match shard.phase {
-                Phase::Joining if state.is_some_and(|state| state.role.lacks_users) => {}
-                Phase::Joining if state.is_some_and(|state| state.keys == 0) => {
+                Phase::Joining
+                    if state.is_some_and(|state| state.role.lacks_users)
+                        && !planted(Mutant::JoinsWithoutUsers) => {}
+                Phase::Joining
+                    if state
+                        .is_some_and(|state| state.keys == 0 || planted(Mutant::JoinsWithKeys)) =>
+                {
                     if !self.shard_links.has_libraries(shard.id, libraries)
                         || self.awaits_users(shard.id, &assignment.catalog)
                     {
@@ -232,8 +238,8 @@ impl Planner<'_> {
                 self.shard_links.get(&shard.id).and_then(|shard_link| shard_link.holding.as_ref());
             let share = assignment.targets.slots_of(shard.id);
             reported.is_some_and(|(number, holding)| {
-                *number == assignment.number
-                    && holding.released.is_none()
+                (*number == assignment.number || planted(Mutant::ForgetsShardEarly))
+                    && (holding.released.is_none() || planted(Mutant::ForgetsAwaitedShard))
                     && holding.served(shard.id).covers(&share)
                     && holding.levels.served(shard.id).covers(&share)
             })

@@ -13,6 +13,7 @@ use super::{
 };
 use base::{
     members::MemberAddress,
+    probe::{Mutant, planted},
     shards::{Owners, Phase, Shard, ShardId, ShardState, TargetAssignment},
     time::Instant,
 };
@@ -93,7 +94,9 @@ impl Shards {
             }
         }
         // Two shards with different assignments would move slots back and forth.
-        if has_old_assignment && (shard == ShardId::FIRST || leads) {
+        if has_old_assignment
+            && (shard == ShardId::FIRST || (leads && !planted(Mutant::KeepsPlanToItself)))
+        {
             self.remind(now, shard);
         }
     }
@@ -129,7 +132,7 @@ impl Shards {
     ) -> bool {
         self.review.reminder.take_if(|(at, _)| has_shard_state || *at + REMINDER_LIFE <= now);
         let mut listed = self.review.reminder.iter().flat_map(|(_, assignment)| &assignment.shards);
-        listed.any(|shard| shard.members.contains(own))
+        listed.any(|shard| shard.members.contains(own)) && !planted(Mutant::IgnoresReminders)
     }
 
     /// Handles SHARDS RECOVER at the leader.
@@ -154,7 +157,7 @@ impl Shards {
                 return self.as_reminded(own).filter(|_| accepted == Some(Rollback::Forgotten));
             };
             let comparison = self.comparison(now, shard_state);
-            let orphans = comparison.with_orphans();
+            let orphans = comparison.with_orphans().filter(|_| !planted(Mutant::HidesOrphans));
             has_orphans = Some(orphans.is_some());
             match certainty {
                 Certainty::Verified if comparison.is_behind() => {

@@ -2,7 +2,10 @@
 //! has been rolled back, no node knows a later owner of a slot than the shard that serves it, or a later assignment
 //! than the first shard.
 
-use base::shards::{Holding, Owner, Owners, ShardId, ShardState, SlotSet, Slots, TargetAssignment};
+use base::{
+    probe::{Mutant, planted},
+    shards::{Holding, Owner, Owners, ShardId, ShardState, SlotSet, Slots, TargetAssignment},
+};
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
@@ -62,7 +65,7 @@ impl Comparison<'_> {
             || !self.overtaken(DatabaseGroup::Levels).is_empty();
         let has_old_assignment =
             *me == ShardId::FIRST && assignment.number < self.assignment.number;
-        has_old_slots || has_old_assignment
+        (has_old_slots || has_old_assignment) && !planted(Mutant::IgnoresLaterOwners)
     }
 
     /// Returns the shard state without the slots that other shards have come to own. Returns `None` while another shard
@@ -76,7 +79,7 @@ impl Comparison<'_> {
                 group.set(&mut next.holding, &slots, later);
                 let is_silent = self.assignment.get(later.shard).is_some()
                     && !self.reported.contains_key(&later.shard);
-                if later.shard == next.me || is_silent {
+                if later.shard == next.me || is_silent || planted(Mutant::DropsUnclaimed) {
                     continue;
                 }
                 // This shard has the only remaining keys of these slots.

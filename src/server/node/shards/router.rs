@@ -149,7 +149,7 @@ impl Router {
             strong.events_mut().on_relayed(client);
         }
         let is_round_over = pending.scatter.parts.is_empty();
-        if pending.has_progress && is_round_over {
+        if pending.has_progress && (is_round_over || planted(Mutant::OverlapsRounds)) {
             self.runnable.push_back(client);
         } else if is_round_over {
             pending.retry_at = Some(now + RETRY);
@@ -182,7 +182,9 @@ impl Router {
             has_progress: false,
             retry_at: None,
         });
-        if let Some(part) = pending.scatter.parts.first() {
+        if let Some(part) =
+            pending.scatter.parts.first().filter(|_| !planted(Mutant::OverlapsRounds))
+        {
             let ends = routed.wait.is_some_and(|wait| wait.is_expired);
             return if ends { Round::Unblock(part.shard, part.number) } else { Round::Nothing };
         }

@@ -288,6 +288,7 @@ impl Scatter {
             let reply = replies.bytes(reply, reply + 1);
             self.size += reply.len();
             match (&mut self.items[at - self.first], share) {
+                _ if planted(Mutant::PassesRefused) && reply.is_empty() => {}
                 (Item::Split(split), Some(share)) => {
                     split.on_reply(share, reply);
                     if split.has_deleted_documents() {

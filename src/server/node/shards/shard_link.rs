@@ -224,7 +224,7 @@ impl ShardLink {
     /// Restarts a search that has already tried all members, because the cause of its failures may be gone. A dial that
     /// is in progress is abandoned.
     pub(super) fn start_over(&mut self, now: Instant) {
-        if self.search.has_tried_all() {
+        if self.search.has_tried_all() && !planted(Mutant::KeepsStaleDial) {
             self.search.start_over();
             if self.link().is_none() {
                 self.dialer.retry_at(now);

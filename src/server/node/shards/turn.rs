@@ -303,8 +303,8 @@ impl Shards {
     fn list_shard_links(&mut self, now: Instant, local_status: LocalStatus<'_>, strong: &Engine) {
         let has_routed = strong.has_routed();
         let (me, Some(assignment)) = (self.me(), &self.assignment) else { return };
-        self.incoming.list(me, (assignment, &self.owners), strong.subscriptions());
-        self.incoming.end_own_stream(now, &mut self.shard_links);
+        self.incoming.set_own_id(now, me, &mut self.shard_links);
+        self.incoming.list(assignment, &self.owners, strong.subscriptions());
         let is_needed = assignment.shards.len() > 1
             || me != ShardId::FIRST
             || has_routed

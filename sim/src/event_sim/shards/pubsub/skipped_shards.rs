@@ -1,7 +1,8 @@
 //! Finds the nodes that have never known a shard, because it was added and removed while their own shard stood still.
 //!
 //! Such a node can't get that shard's messages any more, so it must close its subscribers
-//! (`docs/internals/shards-pubsub.md#when-slots-move-or-shards-change`), even if it has had no fault itself.
+//! (`docs/internals/shards.md#when-slots-move-or-shards-change`), even if it has had no fault itself. So may a
+//! node whose own shard gets another ID.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +13,8 @@ use crate::event_sim::World;
 
 #[derive(Debug, Default)]
 pub(super) struct SkippedShards {
-    /// The next shard ID in the last assignment of each node.
-    next_ids: BTreeMap<usize, ShardId>,
+    /// For each node, the ID of its shard and the next shard ID in its last assignment.
+    next_ids: BTreeMap<usize, (ShardId, ShardId)>,
     skipped_at: BTreeMap<usize, u64>,
 }
 
@@ -25,8 +26,11 @@ impl SkippedShards {
                 continue;
             };
             let next = state.assignment.next_id();
-            let before = self.next_ids.insert(node, next).unwrap_or(next);
-            if (before.0..next.0).any(|id| state.assignment.get(ShardId(id)).is_none()) {
+            let ids = (state.me, next);
+            let (me, before) = self.next_ids.insert(node, ids).unwrap_or(ids);
+            if me != state.me
+                || (before.0..next.0).any(|id| state.assignment.get(ShardId(id)).is_none())
+            {
                 self.skipped_at.insert(node, world.now_us());
             }
         }

@@ -21,6 +21,7 @@ const DB: u8 = 5;
 const SORTS: [Sort; 5] = [Sort::Counted, Sort::Counted, Sort::Plain, Sort::Plain, Sort::Loose];
 /// How long after a fault or a stall a node may still discover that it has missed messages of a shard.
 const GAP_DELAY: u64 = 2000 * MS;
+const CLOSED: &str = "it is closed";
 const SUBSCRIBERS_MAX: usize = 5;
 /// Maximum number of messages on one channel in one run.
 const MESSAGES_MAX: usize = 400;
@@ -34,6 +35,7 @@ pub(in crate::event_sim::shards) struct Subscribers {
     skipped: SkippedShards,
     pub(in crate::event_sim::shards) messages: u64,
     pub(in crate::event_sim::shards) transactions: u64,
+    pub(in crate::event_sim::shards) unsubscriptions: u64,
 }
 
 #[derive(Debug)]
@@ -47,6 +49,26 @@ struct Subscriber {
     since: Option<u64>,
     /// What was received on each channel, or `None` for a channel that the client is not subscribed to.
     received: Vec<Option<Received>>,
+    /// Set once it has unsubscribed from everything: when it did, and the channels as they were then.
+    unsubscribed: Option<(u64, Vec<Channel>)>,
+}
+
+impl Subscriber {
+    /// Checks that the messages which were acknowledged before the client unsubscribed have preceded the reply. During
+    /// a fault the reply may leave out a shard.
+    fn check_last_messages(&self, stable_from: u64) -> Result<(), String> {
+        let (Some(since), Some((at, channels))) = (self.since, &self.unsubscribed) else {
+            return Ok(());
+        };
+        for (channel, received) in
+            channels.iter().zip(&self.received).filter(|_| stable_from <= *at)
+        {
+            if let Some(missed) = received.as_ref().and_then(|it| it.lacks(channel, since)) {
+                return Err(format!("it has unsubscribed without {missed} of {}", channel.name));
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Subscribers {
@@ -62,10 +84,11 @@ impl Subscribers {
             skipped: SkippedShards::default(),
             messages: 0,
             transactions: 0,
+            unsubscriptions: 0,
         }
     }
 
-    /// Performs one random action: publish, subscribe or disconnect.
+    /// Performs one random action: publish, subscribe, unsubscribe or disconnect.
     pub(super) fn act(&mut self, world: &mut World<'_>, chance: &mut Chance, node: usize) {
         let at = chance.below(SORTS.len() as u64) as usize;
         match chance.below(20) {
@@ -74,8 +97,18 @@ impl Subscribers {
             {
                 self.all.remove(at % SUBSCRIBERS_MAX).connection.leave(world)
             }
+            1 if self.all.len() == SUBSCRIBERS_MAX => self.unsubscribe(world, at % SUBSCRIBERS_MAX),
             0..6 if self.all.len() < SUBSCRIBERS_MAX => self.subscribe(world, chance, node, at),
             _ => self.publish(world, node, at),
+        }
+    }
+
+    fn unsubscribe(&mut self, world: &mut World<'_>, at: usize) {
+        let one = &mut self.all[at];
+        if one.since.is_some() && one.unsubscribed.is_none() {
+            world.log(format_args!("the subscriber of {} us unsubscribes", one.start));
+            one.connection.send_all(world, "PUNSUBSCRIBE;UNSUBSCRIBE;PING");
+            one.unsubscribed = Some((world.now_us(), self.channels.clone()));
         }
     }
 
@@ -129,7 +162,16 @@ impl Subscribers {
         );
         connection.send_all(world, &commands);
         let (start, received) = (world.now_us(), received.collect());
-        self.all.push(Subscriber { connection, start, reads, awaited, since: None, received });
+        let (since, unsubscribed) = (None, None);
+        self.all.push(Subscriber {
+            connection,
+            start,
+            reads,
+            awaited,
+            since,
+            received,
+            unsubscribed,
+        });
     }
 
     pub(super) fn receive(
@@ -144,19 +186,19 @@ impl Subscribers {
             let wrong = |why: String| {
                 Failure::new(Kind::Safety, ORACLE, &format!("at n{node} since {start} us: {why}"))
             };
-            let mut error = None;
+            let (mut error, mut has_left) = (None, false);
             for value in one.connection.poll_resp3(world) {
                 world.log(format_args!("the subscriber of {start} us on n{node} gets {value:?}"));
+                has_left |= matches!(&value, Value::Text(reply) if reply == "PONG");
                 error = error.or(self.take(&mut one, value, world.now_us()).map_err(wrong)?);
             }
-            match error
-                .or_else(|| one.connection.is_closed(world).then(|| "it is closed".to_owned()))
-            {
+            match error.or_else(|| one.connection.is_closed(world).then(|| CLOSED.to_owned())) {
                 Some(error) => {
                     world
                         .log(format_args!("the subscriber of {start} us on n{node} ends: {error}"));
                     one.connection.leave(world);
-                    let has_skipped_shard = error.contains("may miss messages")
+                    let has_skipped_shard = (error == CLOSED
+                        || error.contains("may miss messages"))
                         && self
                             .skipped
                             .last_time(node)
@@ -170,6 +212,11 @@ impl Subscribers {
                             &format!("a subscriber: {error}"),
                         )?;
                     }
+                }
+                None if has_left => {
+                    one.connection.leave(world);
+                    one.check_last_messages(context.stable_from).map_err(wrong)?;
+                    self.unsubscriptions += 1;
                 }
                 None => self.all.push(one),
             }
@@ -224,6 +271,7 @@ impl Subscribers {
                 self.messages += 1;
                 return Ok(None);
             }
+            _ if one.unsubscribed.is_some() => return Ok(None),
             Value::List(replies) => {
                 if let Some(Value::Error(error)) =
                     replies.iter().find(|it| matches!(it, Value::Error(_)))

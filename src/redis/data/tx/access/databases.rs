@@ -32,7 +32,12 @@ const VERSION_MARGIN: u64 = 1 << 33;
 
 impl Tx<'_> {
     pub(crate) fn flush(&mut self, db: StrongDb) {
-        match self.scope.asked.zip(self.tables.shard_state()) {
+        match self
+            .scope
+            .asked
+            .filter(|_| !planted(Mutant::FlushesUnasked))
+            .zip(self.tables.shard_state())
+        {
             Some((asked, shard_state)) => {
                 self.flush_share(db, asked, &shard_state.served().without(asked))
             }

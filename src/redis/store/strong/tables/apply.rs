@@ -463,7 +463,9 @@ impl Tables {
             self.bindings
                 .iter()
                 .for_each(|binding| self.databases[binding.slab_key].void_cursors(slot));
-            self.deletions.record_arrival(slot, version, self.slots);
+            if !planted(Mutant::WatchesOverMoves) {
+                self.deletions.record_arrival(slot, version, self.slots);
+            }
         }
         let old = self.shard_state.replace((version, Arc::new(shard_state)));
         if self.keeps_undo {

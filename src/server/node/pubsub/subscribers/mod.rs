@@ -493,7 +493,9 @@ impl Subscribers {
         table: &mut Connections,
     ) {
         self.close_all(now, counts, table);
-        self.close_those(now, (false, |_: &Topics<()>| Some(GAP.to_owned())), counts, table);
+        if !planted(Mutant::ConfirmsBehindGap) {
+            self.close_those(now, (false, |_: &Topics<()>| Some(GAP.to_owned())), counts, table);
+        }
     }
 
     /// Closes the clients for whose subscriptions `reason` returns an error. Checks all clients if `looks_at_all` is

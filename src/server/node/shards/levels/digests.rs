@@ -1,7 +1,10 @@
 //! The digests of moving slots that the members of a shard have sent to their leader.
 
 use super::context::LevelsContext;
-use base::record::NodeId;
+use base::{
+    probe::{Mutant, planted},
+    record::NodeId,
+};
 use std::collections::BTreeMap;
 
 /// The last digest that each member has sent in this attempt.
@@ -19,6 +22,6 @@ impl MemberDigests {
 
     pub(super) fn are_all(&self, context: &LevelsContext<'_>, digest: u128) -> bool {
         let has = |member| self.0.get(&member) == Some(&digest);
-        context.members.ids().all(has)
+        context.members.ids().all(has) || planted(Mutant::MovesWithoutAll)
     }
 }

@@ -1,6 +1,9 @@
 //! Which slots of databases 1 and 2 this node serves (S8).
 
-use base::shards::{Levels, ShardId, ShardState, SlotSet};
+use base::{
+    probe::{Mutant, planted},
+    shards::{Levels, ShardId, ShardState, SlotSet},
+};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -27,7 +30,10 @@ impl Gate {
     }
 
     pub(super) fn serves(&self, slot: u32) -> bool {
-        self.own().is_some_and(|(me, levels)| levels.serves(me, slot))
+        self.own().is_some_and(|(me, levels)| {
+            levels.serves(me, slot)
+                || (planted(Mutant::ServesFrozen) && levels.owners.of(slot).shard == me)
+        })
     }
 
     pub(super) fn served(&self) -> SlotSet {

@@ -8,7 +8,13 @@ use super::{
     message::{Answer, Progress, Value},
     walk::{Walk, digest_of},
 };
-use base::{record::fields::Fields, shards::Move, slot::Slot, time::Instant};
+use base::{
+    probe::{Mutant, planted},
+    record::fields::Fields,
+    shards::Move,
+    slot::Slot,
+    time::Instant,
+};
 use data::store::Databases;
 use log::Batch;
 use net::encoding::{Encoding, Plain};
@@ -101,6 +107,9 @@ impl IncomingMove {
     /// Advances the attempt. The move must be committed and still open.
     pub(super) fn run(&mut self, context: &mut LevelsContext<'_>, digests: &MemberDigests) {
         match &mut self.state {
+            ReceiveState::Clearing(_) if planted(Mutant::KeepsLeftovers) => {
+                self.state = ReceiveState::Writing
+            }
             ReceiveState::Clearing(walk) => {
                 if !context.is_busy
                     && walk.clear(context.now, context.replica, context.group_commit, |_| true)
@@ -108,7 +117,9 @@ impl IncomingMove {
                     self.state = ReceiveState::Writing;
                 }
             }
-            ReceiveState::Checking if digests.are_all(context, self.digest) => {
+            ReceiveState::Checking
+                if digests.are_all(context, self.digest) || planted(Mutant::TakesUnchecked) =>
+            {
                 self.end(context, Progress::Ready);
             }
             ReceiveState::Checking | ReceiveState::Ended | ReceiveState::Writing => {}

@@ -13,6 +13,7 @@ use super::{
     walk::{LEVELS, Walk},
 };
 use base::{
+    probe::{Mutant, planted},
     record::Version,
     shards::{Levels, Move, Owner, ShardId, ShardState, Slots},
     slot::Slot,
@@ -152,7 +153,9 @@ impl Mover {
 
     fn watch_flushes(&mut self, context: &LevelsContext<'_>) {
         let last = LEVELS.map(|db| context.replica.store.flushed(db));
-        if self.flushed.0.replace(last).is_some_and(|before| before != last) {
+        if self.flushed.0.replace(last).is_some_and(|before| before != last)
+            && !planted(Mutant::MovesBehindFlush)
+        {
             self.flushed.1 = context.now.mono + Millis(context.shards.timing.request.0 / 2);
         }
     }
@@ -160,7 +163,7 @@ impl Mover {
     /// Whether a flush has happened since the attempt started. A member accepts flushes until it knows that the move is
     /// committed.
     fn is_flushed(&self, context: &LevelsContext<'_>) -> bool {
-        context.now.mono < self.flushed.1
+        context.now.mono < self.flushed.1 && !planted(Mutant::FlushesMoving)
     }
 
     fn begin(&mut self, attempt: Attempt) {
@@ -248,7 +251,7 @@ impl Mover {
     ) -> Option<Owner> {
         let (kept, is_flushed) = (Owner { shard: me, ..moving.to }, self.is_flushed(context));
         let Some(Attempt::Outgoing(outgoing)) = &mut self.attempt else {
-            return Some(kept);
+            return Some(if planted(Mutant::GivesUnready) { moving.to } else { kept });
         };
         if is_flushed {
             outgoing.on_progress(context.now.mono, Progress::Refused(Obstacle::Disturbed));
@@ -298,7 +301,10 @@ impl Mover {
             self.sweeps_at = now + context.shards.timing.repair;
             self.leftovers = Walk::new(0..levels.owners.slots());
         }
-        if self.leftovers.slots.is_empty() || shard_state.is_unused() {
+        if self.leftovers.slots.is_empty()
+            || shard_state.is_unused()
+            || planted(Mutant::KeepsLeftovers)
+        {
             return;
         }
         if context.is_busy || context.replica.write_refusal().is_some() {

@@ -9,6 +9,7 @@ use super::{
     walk::{LEVELS, Walk, digest_of},
 };
 use base::{
+    probe::{Mutant, planted},
     record::NodeId,
     shards::{Move, ShardId},
     time::{Instant, Millis},
@@ -91,8 +92,9 @@ impl MoveParticipant {
 
     /// Whether this node will write no more keys of the moving slots, even after a restart.
     fn has_stopped(&self, context: &mut LevelsContext<'_>) -> bool {
-        let is_written = context.strong.write_commit(self.entry);
-        let is_drained = context.quorum.has_ended_before(self.first_task);
+        let is_written = planted(Mutant::ForgetsFrozen) || context.strong.write_commit(self.entry);
+        let is_drained =
+            context.quorum.has_ended_before(self.first_task) || planted(Mutant::TellsUndrained);
         is_written && is_drained
     }
 
@@ -148,7 +150,7 @@ impl MoveParticipant {
         };
         if end.sends_at <= now
             && end.batch.is_none_or(|batch| log.is_durable(batch))
-            && end.streams.iter().all(has_arrived)
+            && (end.streams.iter().all(has_arrived) || planted(Mutant::TellsBeforeStreams))
         {
             end.sends_at = now + context.shards.timing.heartbeat;
             let holds = Step::Holds(context.members.me(), *digest);

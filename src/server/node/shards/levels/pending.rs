@@ -14,6 +14,7 @@ use super::{
 use crate::{LinkId, refusal::Refusal, reply_to::ReplyTo, shards::routing_table::in_doubt};
 use base::{
     limits::Timing,
+    probe::{Mutant, planted},
     record::{Db, Version},
     shards::ShardId,
     slot::Slot,
@@ -437,7 +438,8 @@ impl PendingRequests {
             if sent.link_number.is_some()
                 && sent.link_number != context.shards.link_number(sent.shard)
             {
-                sent.ends_at = sent.ends_at.min(may_write(sent).unwrap_or(now));
+                let until = may_write(sent).filter(|_| !planted(Mutant::DoubtsEarly));
+                sent.ends_at = sent.ends_at.min(until.unwrap_or(now));
             }
             sent.ends_at <= now
         });

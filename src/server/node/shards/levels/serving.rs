@@ -9,6 +9,7 @@ use super::{
 use crate::{capacity, reply_to::ReplyTo};
 use base::{
     meter::Meter,
+    probe::{Mutant, planted},
     record::{Db, Version},
     shards::SlotSet,
     slot::Slot,
@@ -61,6 +62,9 @@ impl ServedParts {
         part: Part,
     ) {
         let Part { number, until, clock, tasks } = part;
+        let until =
+            if planted(Mutant::HostsLate) && until > Instant::ZERO { Instant::FAR } else { until };
+        let clock = if planted(Mutant::IgnoresClockOfGuest) { 0 } else { clock };
         _ = context.replica.witness(context.now, Version::at(clock, context.members.me(), 0));
         self.last = self.last.wrapping_add(1);
         let mut served = ServedPart {
@@ -136,10 +140,10 @@ impl ServedPart {
             Task::Count(slots) => count(store, db, among(slots)?),
             Task::Flush(slots) => {
                 // During a move a flush would delete the arriving keys, or some of the leaving ones.
-                gate.own()?.1.moving.is_none().then_some(())?;
+                (gate.own()?.1.moving.is_none() || planted(Mutant::FlushesMoving)).then_some(())?;
                 let covered = Outcome::Covered(among(slots)?, 0);
                 // Flushing again would delete what was written to the other slots since they were flushed.
-                if !slots.covers(&gate.served()) {
+                if !slots.covers(&gate.served()) && !planted(Mutant::FlushesLevelsTwice) {
                     return Some(Outcome::Answer(Answer::Error(HAVE_MOVED.into())));
                 }
                 self.flush(context, (db, origin)).map_or(covered, Outcome::Answer)

@@ -13,6 +13,7 @@ use super::{
 use crate::{LinkId, reply_to::ReplyTo};
 use base::{
     limits::Timing,
+    probe::{Mutant, planted},
     record::Db,
     shards::{self, ShardId, ShardState, SlotSet},
     slot::Slot,
@@ -48,7 +49,7 @@ impl Levels {
     pub(crate) fn is_here(&self, client: LinkId, key: &[u8]) -> bool {
         let Some((_, levels)) = self.gate.own() else { return false };
         self.gate.serves(Slot::of(key, levels.owners.slots()).0)
-            && !self.pending_requests.has(client)
+            && (!self.pending_requests.has(client) || planted(Mutant::OvertakesErrands))
     }
 
     /// Returns which of the `slots` slots a request on all keys covers. A client that `is_direct` asks each shard
@@ -105,7 +106,7 @@ impl Levels {
 
     /// Records that there are shards, even if this node's log does not show it.
     pub(crate) fn warn(&mut self) {
-        self.gate.is_warned |= self.gate.own().is_none();
+        self.gate.is_warned |= self.gate.own().is_none() && !planted(Mutant::IgnoresShardsOfPeers);
     }
 
     /// Keeps this node from serving any slot until it has recovered its data.

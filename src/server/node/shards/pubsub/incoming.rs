@@ -1,4 +1,4 @@
-//! The subscriber's side of Pub/Sub across shards (`docs/internals/shards-pubsub.md#pubsub-between-shards`). A node
+//! The subscriber's side of Pub/Sub across shards (`docs/internals/shards.md#pubsub-between-shards`). A node
 //! sends its subscription counts to the leader of each other shard, and asks each new leader to resume after the last
 //! entry received.
 //!
@@ -83,26 +83,28 @@ pub(crate) struct Outage {
 
 #[derive(Clone, Debug, Default, Hash)]
 struct IncomingStream {
-    /// Whether the current leader has been sent all counts.
-    has_all_counts: bool,
+    state: StreamState,
     /// The number of the last subscription change that had taken effect when this stream was added.
     added_after: u64,
-    /// The number of the subscription change with which the stream started at the current leader.
-    began_with: u64,
-    /// Whether the leader may have skipped messages that a subscriber must get. The stream is then restarted on a new
-    /// link.
-    needs_restart: bool,
-    /// Whether any message has arrived on this stream.
-    has_messages: bool,
-    lost_since: Option<Instant>,
     /// Since when a subscription change has been waiting for this shard's confirmation.
     unconfirmed_since: Option<Instant>,
-    /// The first and the last time that leaders of other shards reported reaching this shard, while this node could
-    /// not.
-    seen: Option<(Instant, Instant)>,
     /// Set once the shard is not listed. The stream ends when its leader has confirmed this change number, and so has
     /// sent all earlier messages.
     ends_at: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum StreamState {
+    /// The shard's current leader has not been sent this node's counts.
+    #[default]
+    Unasked,
+    /// The leader was sent all counts with this subscription change, and streams its messages.
+    Listening { began_with: u64 },
+    /// The leader may have skipped messages that a subscriber must get, so the stream needs a new link.
+    Restarting,
+    /// This node reaches no leader of the shard. `seen` is the first and the last time that leaders of other shards
+    /// reported reaching one.
+    Searching { since: Instant, seen: Option<(Instant, Instant)> },
 }
 
 /// Input from other shards.
@@ -111,10 +113,11 @@ impl IncomingStreams {
     /// the assignment does.
     pub(in crate::shards) fn list(
         &mut self,
-        me: ShardId,
-        (assignment, owners): (&TargetAssignment, &Owners),
+        assignment: &TargetAssignment,
+        owners: &Owners,
         counts: &Subscriptions,
     ) {
+        let me = self.me;
         // The subscribers and replicas of a cluster that joins need nothing from the shards that were removed earlier.
         let is_joining = assignment.get(me).is_some_and(|own| own.phase == Phase::Joining);
         if counts.last_number() == 0 || (is_joining && self.removed.listed.is_empty()) {
@@ -122,9 +125,6 @@ impl IncomingStreams {
             self.removed.listed = assignment.shards.iter().map(|shard| shard.id).collect();
         }
         self.next_id = assignment.next_id();
-        if me != self.me {
-            self.merge.on_new_own_id(self.me, me);
-        }
         let joined = assignment.shards.iter().filter(|shard| shard.phase != Phase::Joining);
         // Until this node has heard from a slot's current owner, the hint may name a shard that is long gone.
         let hinted = owners.runs().map(|(_, owner)| owner.shard);
@@ -132,31 +132,39 @@ impl IncomingStreams {
         let all = joined.map(|shard| shard.id).chain(hinted);
         self.listed = all.filter(|shard| *shard != me).collect();
         self.owners.extend(owners.runs().map(|(_, owner)| owner.shard));
-        self.me = me;
     }
 
-    /// Ends the stream from this node's own shard. A node of a shard that joins again has one if it sees the new ID in
-    /// an assignment before its log tells it that the ID is its own. The log will repeat the stream's messages.
-    pub(in crate::shards) fn end_own_stream(&mut self, now: Instant, shard_links: &mut ShardLinks) {
-        let Some(stream) = self.all.remove(&self.me) else { return };
-        self.merge.has_gap |= stream.has_messages;
-        self.merge.set_responsiveness(self.me, Responsiveness::Prompt);
+    /// Sets the ID of this node's shard. It changes only when an empty cluster joins, which is a gap for subscribers
+    /// that listen to other shards already.
+    pub(in crate::shards) fn set_own_id(
+        &mut self,
+        now: Instant,
+        me: ShardId,
+        shard_links: &mut ShardLinks,
+    ) {
+        let former = std::mem::replace(&mut self.me, me);
+        if former == me {
+            return;
+        }
+        self.merge.has_gap |= self.merge.is_on();
+        self.merge.clear();
+        self.merge.remove(former);
+        self.merge.remove(me);
         // The leader would count this node's subscribers twice for as long as the link lasts.
-        if let Some(shard_link) = shard_links.get_mut(&self.me) {
+        if let (Some(_), Some(shard_link)) = (self.all.remove(&me), shard_links.get_mut(&me)) {
             shard_link.disconnect(now, Millis(1));
         }
     }
 
     /// Whether a stream needs the link to this shard.
     pub(in crate::shards) fn needs(&self, shard: ShardId) -> bool {
-        self.all.contains_key(&shard)
+        self.all.contains_key(&shard) && !planted(Mutant::DropsLastMessages)
     }
 
     /// Handles gaining or losing the link to the leader of a shard.
     pub(in crate::shards) fn on_reach(&mut self, shard: ShardId) {
-        self.all
-            .entry(shard)
-            .and_modify(|stream| (stream.has_all_counts, stream.needs_restart) = (false, false));
+        let stream = self.all.get_mut(&shard).filter(|stream| stream.lost_since().is_none());
+        stream.into_iter().for_each(|stream| stream.state = StreamState::Unasked);
     }
 
     /// Records that the leader of another shard can reach `shard`.
@@ -165,9 +173,11 @@ impl IncomingStreams {
         (now, timing): (Instant, &Timing),
         shard: ShardId,
     ) {
-        let Some(stream) = self.all.get_mut(&shard) else { return };
-        let since = stream.seen.filter(|(_, last)| is_recent(*last, (now, timing)));
-        stream.seen = Some((since.map_or(now, |(since, _)| since), now));
+        let state = self.all.get_mut(&shard).map(|stream| &mut stream.state);
+        if let Some(StreamState::Searching { seen, .. }) = state {
+            let since = seen.filter(|(_, last)| is_recent(*last, (now, timing)));
+            *seen = Some((since.map_or(now, |(since, _)| since), now));
+        }
     }
 
     pub(in crate::shards) fn on_chunk(
@@ -176,11 +186,12 @@ impl IncomingStreams {
         Chunk { after, last, confirmed, notes }: &Chunk,
     ) {
         let Some(stream) = self.all.get_mut(&shard) else { return };
+        let StreamState::Listening { began_with } = stream.state else { return };
         // Subscriptions have taken effect without this leader, which may have built the chunk before it knew of them.
         let is_left_out =
-            self.merge.confirmed > self.merge.confirmed_by_leader(shard).max(stream.began_with);
-        stream.needs_restart |= is_left_out && after < last;
-        if stream.needs_restart {
+            self.merge.confirmed > self.merge.confirmed_by_leader(shard).max(began_with);
+        if is_left_out && after < last && !planted(Mutant::TakesEarlyPortions) {
+            stream.state = StreamState::Restarting;
             return;
         }
         stream.unconfirmed_since.take_if(|_| *confirmed > 0);
@@ -190,11 +201,9 @@ impl IncomingStreams {
             && self.idle_at < self.merge.confirmed;
         self.merge.has_gap |=
             *after != self.merge.received(shard) && !planted(Mutant::ListensFromNow);
-        let mut has_messages = stream.has_messages;
         for note in notes_in(notes) {
             if let Some(message) = Message::decode(note) {
                 self.merge.has_gap |= may_be_old;
-                has_messages = true;
                 self.merge.on_message(shard, message);
             } else if let Some(succession) = Succession::decode(note) {
                 self.on_succession(shard, succession);
@@ -204,7 +213,6 @@ impl IncomingStreams {
                 self.merge.on_subscribe_marker(shard, name);
             }
         }
-        self.all.entry(shard).and_modify(|stream| stream.has_messages = has_messages);
         self.merge.on_reached(shard, *last);
         if *confirmed > 0 {
             self.merge.on_confirmed(shard, *confirmed);
@@ -224,7 +232,7 @@ impl IncomingStreams {
         }
         let is_known =
             self.removed.covers(from, last) || from == self.me || self.all.contains_key(&from);
-        if !is_known && self.number > Some(0) {
+        if !is_known && self.number > Some(0) && !planted(Mutant::SkipsUnknownOwner) {
             self.merge.add(self.me, Index(0));
             self.merge.add(from, self.removed.received(from));
             self.all.insert(from, IncomingStream::default());
@@ -265,19 +273,19 @@ impl IncomingStreams {
             // This node will never learn the addresses of a removed shard. Waiting for it would only extend the gap to
             // later subscribers.
             let is_gone = shard_link.is_none() && stream.ends_at.is_some() && *shard < self.next_id;
-            if let Some(shard_link) =
-                shard_link.as_mut().filter(|of| stream.needs_restart && of.term().is_some())
+            if let Some(shard_link) = shard_link
+                .as_mut()
+                .filter(|of| stream.state == StreamState::Restarting && of.term().is_some())
             {
                 shard_link.disconnect(now, Millis(1));
             }
             let leader = shard_link.and_then(|shard_link| Some((shard_link.term()?, shard_link)));
-            stream.lost_since = leader.is_none().then(|| stream.lost_since.unwrap_or(now));
-            stream.seen = stream.seen.filter(|_| leader.is_none());
+            stream.on_leader(now, leader.is_some());
             let is_unconfirmed = self.merge.confirmed_by_leader(*shard) < number;
             stream.unconfirmed_since =
                 is_unconfirmed.then(|| stream.unconfirmed_since.unwrap_or(now));
             if let Some((term, shard_link)) =
-                leader.filter(|_| has_changed || !stream.has_all_counts)
+                leader.filter(|_| has_changed || stream.state == StreamState::Unasked)
             {
                 let is_new = stream.begin((now, timing), number);
                 let since = match &shard_link.state {
@@ -287,12 +295,8 @@ impl IncomingStreams {
                 let all_counts = is_new.then(|| self.recent.before(&subscriptions.all_counts()));
                 let (since, counts) =
                     (is_new.then_some(since), all_counts.as_ref().unwrap_or(&unsent));
-                shard_link.ask(&Question::PubSub(PubSubRequest::Listen {
-                    term,
-                    since,
-                    number,
-                    counts,
-                }));
+                let request = PubSubRequest::Listen { term, since, number, counts };
+                shard_link.ask(&Question::PubSub(request));
             }
             let responsiveness =
                 if is_gone { Responsiveness::Lost } else { stream.responsiveness(now, timing) };
@@ -302,12 +306,14 @@ impl IncomingStreams {
                 // recorded.
                 let is_cut_short =
                     stream.ends_at.is_some_and(|end| self.merge.confirmed_by_leader(*shard) < end);
-                self.merge.has_gap |= is_cut_short && self.owners.contains(shard);
+                self.merge.has_gap |= is_cut_short
+                    && self.owners.contains(shard)
+                    && !planted(Mutant::DropsLastMessages);
                 self.outage.lost.push(*shard);
-                let is_alive = stream.is_alive(now, timing);
+                let is_alive = stream.is_alive(now, timing) && !planted(Mutant::StaysCutOff);
                 self.outage.alive = self.outage.alive.or_else(|| is_alive.then_some(*shard));
             }
-            if is_unconfirmed || stream.lost_since.is_some() || stream.ends_at.is_some() {
+            if is_unconfirmed || stream.lost_since().is_some() || stream.ends_at.is_some() {
                 self.due_at = Some(now + timing.heartbeat.min(Timing::DEFAULT.heartbeat));
             }
         }
@@ -334,7 +340,9 @@ impl IncomingStreams {
             if self.outage.lost.contains(shard) || shard_links.is_down(*shard, now, timing) {
                 continue;
             }
-            stream.lost_since = stream.lost_since.map(|_| now);
+            if let StreamState::Searching { since, .. } = &mut stream.state {
+                *since = now;
+            }
             stream.unconfirmed_since = stream.unconfirmed_since.map(|_| now);
         }
         self.recent.changes.iter_mut().for_each(|(until, _)| *until = now + timing.request);
@@ -370,14 +378,17 @@ impl IncomingStreams {
             let received = self.merge.received(*shard);
             let ends =
                 (is_complete || self.outage.lost.contains(shard)) && self.merge.remove(*shard);
-            self.merge.has_gap |= ends && !is_complete && self.owners.contains(shard);
+            self.merge.has_gap |= ends
+                && !is_complete
+                && self.owners.contains(shard)
+                && !planted(Mutant::DropsLastMessages);
             self.removed.ended.extend(ends.then_some((*shard, received)));
             !ends
         });
     }
 
     fn ask_about_lost(&self, shard_links: &mut ShardLinks) {
-        for (lost, _) in self.all.iter().filter(|(_, stream)| stream.lost_since.is_some()) {
+        for (lost, _) in self.all.iter().filter(|(_, stream)| stream.lost_since().is_some()) {
             let others = shard_links.values_mut().filter(|shard_link| shard_link.term().is_some());
             others.for_each(|shard_link| {
                 shard_link.ask(&Question::PubSub(PubSubRequest::Reaches(*lost)))
@@ -425,15 +436,29 @@ impl RecentChanges {
 }
 
 impl IncomingStream {
+    const fn lost_since(&self) -> Option<Instant> {
+        if let StreamState::Searching { since, .. } = self.state { Some(since) } else { None }
+    }
+
+    const fn on_leader(&mut self, now: Instant, is_reached: bool) {
+        self.state = match (self.lost_since(), is_reached) {
+            (Some(_), true) => StreamState::Unasked,
+            (None, false) => StreamState::Searching { since: now, seen: None },
+            _ => self.state,
+        };
+    }
+
     /// Marks the leader as asked, and returns whether it is new. Subscriptions wait for a new leader even if they had
     /// stopped waiting for the previous one.
     fn begin(&mut self, (now, timing): (Instant, &Timing), number: u64) -> bool {
-        let is_new = !std::mem::replace(&mut self.has_all_counts, true);
-        if is_new && self.responsiveness(now, timing) != Responsiveness::Prompt {
+        if self.state != StreamState::Unasked {
+            return false;
+        }
+        if self.responsiveness(now, timing) != Responsiveness::Prompt {
             self.unconfirmed_since = self.unconfirmed_since.map(|_| now);
         }
-        self.began_with = if is_new { number } else { self.began_with };
-        is_new
+        self.state = StreamState::Listening { began_with: number };
+        true
     }
 
     /// Classifies the shard by how long it has kept this node waiting. A subscription waits for only half of the
@@ -441,10 +466,11 @@ impl IncomingStream {
     fn responsiveness(&self, now: Instant, timing: &Timing) -> Responsiveness {
         let has_passed = |since: Option<Instant>, span| since.is_some_and(|at| at + span <= now);
         let half_timeout = Millis(timing.request.0 / 2);
-        if has_passed(self.lost_since, lost_timeout(timing)) {
+        if has_passed(self.lost_since(), lost_timeout(timing)) {
             Responsiveness::Lost
-        } else if has_passed(self.lost_since, half_timeout)
+        } else if has_passed(self.lost_since(), half_timeout)
             || has_passed(self.unconfirmed_since, half_timeout)
+            || planted(Mutant::ConfirmsByOwnLog)
         {
             Responsiveness::Slow
         } else {
@@ -455,9 +481,10 @@ impl IncomingStream {
     /// Whether other leaders have kept reaching this shard for a whole timeout. A short period does not count, because
     /// they may notice later that a leader is gone, and find the next one sooner.
     fn is_alive(&self, now: Instant, timing: &Timing) -> bool {
-        self.seen.is_some_and(|(since, last)| {
-            since + lost_timeout(timing) <= last && is_recent(last, (now, timing))
-        })
+        let StreamState::Searching { seen: Some((first, last)), .. } = self.state else {
+            return false;
+        };
+        first + lost_timeout(timing) <= last && is_recent(last, (now, timing))
     }
 }
 
@@ -469,6 +496,9 @@ fn lost_timeout(timing: &Timing) -> Millis {
 fn is_recent(at: Instant, (now, timing): (Instant, &Timing)) -> bool {
     now <= at + timing.silence + timing.silence
 }
+
+#[cfg(test)]
+mod search;
 
 #[cfg(test)]
 mod tests {
@@ -505,25 +535,15 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_from_the_own_shard_ends_with_a_gap_only_if_it_had_messages() {
-        for has_messages in [false, true] {
-            let mut incoming = IncomingStreams {
-                number: Some(1),
-                listed: [OTHER].into(),
-                ..IncomingStreams::default()
-            };
-            incoming.follow_list(&ShardLinks::default(), &mut Subscriptions::default());
-            let mut notes = Vec::new();
-            if has_messages {
-                let topic = data::messages::Topic::Channel;
-                Message { topic, channel: b"c", payload: b"1" }.encode(&mut notes);
-            }
-            incoming
-                .on_chunk(OTHER, &Chunk { after: Index(0), last: Index(7), confirmed: 0, notes });
-            incoming.me = OTHER;
-            incoming.end_own_stream(Instant::ZERO, &mut ShardLinks::default());
-            assert_eq!((incoming.needs(OTHER), incoming.merge.has_gap), (false, has_messages));
-        }
+    fn a_new_own_id_ends_its_stream_with_a_gap() {
+        let mut incoming = IncomingStreams {
+            number: Some(1),
+            listed: [OTHER].into(),
+            ..IncomingStreams::default()
+        };
+        incoming.follow_list(&ShardLinks::default(), &mut Subscriptions::default());
+        incoming.set_own_id(Instant::ZERO, OTHER, &mut ShardLinks::default());
+        assert!(incoming.merge.has_gap && !incoming.needs(OTHER) && !incoming.merge.is_on());
     }
 
     #[test]

@@ -10,7 +10,10 @@
 //! to, so a new subscriber would get those messages with holes. If they wait for a previous owner, and that owner's log
 //! waits for the confirmation, that log proceeds without it. So no two logs wait for each other.
 
-use base::shards::ShardId;
+use base::{
+    probe::{Mutant, planted},
+    shards::ShardId,
+};
 use data::messages::{Listening, Message};
 use raft::Index;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,7 +28,7 @@ pub(crate) struct Merge {
     /// One queue for each shard, including this node's own.
     queues: BTreeMap<ShardId, ShardQueue>,
     size: usize,
-    /// Whether messages were lost, or arrived too late to be delivered in order.
+    /// Whether messages were lost, or may arrive too late to be delivered in order.
     pub(crate) has_gap: bool,
     /// The number of the last change of subscriptions that has taken effect.
     pub(in crate::shards) confirmed: u64,
@@ -42,8 +45,6 @@ struct ShardQueue {
     /// The last change of subscriptions that the delivery of this log has passed.
     confirmation_passed: u64,
     responsiveness: Responsiveness,
-    /// Later messages of another shard were delivered without waiting for this log's messages up to this entry.
-    overtaken: Index,
 }
 
 /// How long a shard has kept this node waiting.
@@ -90,17 +91,6 @@ impl Merge {
         self.queues.entry(shard).or_insert_with(new);
     }
 
-    /// Continues this node's own log in a new queue, because its shard was removed and has joined again with another
-    /// ID. The old queue gets no more items, so nothing may wait for it once it is empty.
-    pub(in crate::shards) fn on_new_own_id(&mut self, old: ShardId, new: ShardId) {
-        let Some(queue) = self.queues.get_mut(&old) else { return };
-        queue.responsiveness = Responsiveness::Lost;
-        // The log confirms each subscription change only once, and the last one may not have taken effect yet.
-        let confirmed = queue.confirmed_by_leader;
-        self.add(new, Index(0));
-        self.on_confirmed(new, confirmed);
-    }
-
     /// Removes the shard's queue. Returns false, and keeps it, while it still has queued items.
     pub(in crate::shards) fn remove(&mut self, shard: ShardId) -> bool {
         self.queues.retain(|id, queue| *id != shard || !queue.items.is_empty());
@@ -137,26 +127,20 @@ impl Merge {
 /// Input from the log of a shard, in log order.
 impl Merge {
     pub(crate) fn on_message(&mut self, shard: ShardId, message: Message<'_>) {
-        self.add_note((shard, true), |notes| message.encode(notes));
+        self.add_note(shard, |notes| message.encode(notes));
     }
 
     /// Queues the marker for the next SUBSCRIBE, or similar command, of the transaction with this name.
     pub(crate) fn on_subscribe_marker(&mut self, shard: ShardId, name: &[u8]) {
-        self.add_note((shard, true), |notes| Listening::Subscribes(name).encode(notes));
+        self.add_note(shard, |notes| Listening::Subscribes(name).encode(notes));
     }
 
     pub(crate) fn on_released(&mut self, shard: ShardId, released: Released) {
-        self.add_note((shard, false), |notes| released.encode(notes));
+        self.add_note(shard, |notes| released.encode(notes));
     }
 
-    /// Queues a note. With `is_ordered`, it is a gap if later messages of another shard have overtaken the note.
-    fn add_note(
-        &mut self,
-        (shard, is_ordered): (ShardId, bool),
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) {
+    fn add_note(&mut self, shard: ShardId, encode: impl FnOnce(&mut Vec<u8>)) {
         let Some(queue) = self.queues.get_mut(&shard) else { return };
-        self.has_gap |= is_ordered && queue.received < queue.overtaken;
         if !matches!(queue.items.back(), Some(Item::Messages(_))) {
             queue.items.push_back(Item::Messages(Vec::new()));
             self.size += ITEM_COST;
@@ -175,7 +159,9 @@ impl Merge {
         Succession { from, at }: Succession,
     ) {
         self.on_reached(shard, Index(at.0.saturating_sub(1)));
-        self.push(shard, Item::After(from.0, from.1));
+        if !planted(Mutant::OvertakesLastOwner) {
+            self.push(shard, Item::After(from.0, from.1));
+        }
     }
 
     pub(crate) fn on_confirmed(&mut self, shard: ShardId, number: u64) {
@@ -224,8 +210,9 @@ impl Merge {
             self.size -= ITEM_COST;
             match queue.items.pop_front()? {
                 Item::After(other, index) => {
-                    let late = self.queues.get_mut(&other).filter(|late| late.received < index);
-                    late.into_iter().for_each(|late| late.overtaken = late.overtaken.max(index));
+                    // A lost shard may have had earlier messages, or may have waited for those of a third.
+                    self.has_gap |=
+                        self.queues.get(&other).is_some_and(|lost| lost.received < index);
                 }
                 Item::Confirmed(number) => {
                     queue.confirmation_passed = queue.confirmation_passed.max(number)
@@ -239,7 +226,11 @@ impl Merge {
         }
         let is_left_out =
             |of: &ShardQueue| of.responsiveness != Responsiveness::Prompt && of.items.is_empty();
-        let is_ready = |of: &ShardQueue, number| of.has_delivered_up_to(number) || is_left_out(of);
+        let is_ready = |of: &ShardQueue, number| {
+            of.has_delivered_up_to(number)
+                || is_left_out(of)
+                || (planted(Mutant::ConfirmsBeforeEarlier) && of.confirmed_by_leader >= number)
+        };
         self.confirmed =
             open.filter(|number| self.queues.values().all(|of| is_ready(of, *number)))?;
         Some(Delivery::Confirm(self.confirmed))
@@ -270,6 +261,7 @@ impl Merge {
             }),
             Item::Confirmed(number) => {
                 open.is_none_or(|open| *number < open || self.is_awaited(shard, open))
+                    || planted(Mutant::PassesUnconfirmed)
             }
             Item::Messages(_) | Item::Reached(_) => true,
         })
@@ -390,36 +382,12 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_does_not_wait_for_the_former_id_of_the_own_shard() {
-        let (mut merge, new) = (both(), ShardId(2));
-        merge.on_new_own_id(B, new);
-        merge.on_confirmed(A, 1);
-        assert_eq!(drain_around_confirmation(&mut merge), b"");
-        merge.on_confirmed(new, 1);
-        assert_eq!(drain_around_confirmation(&mut merge), b"!");
-    }
-
-    #[test]
-    fn a_confirmation_under_the_former_id_of_the_own_shard_still_counts() {
-        let (mut merge, new) = (both(), ShardId(2));
-        publish(&mut merge, B, b"1");
-        merge.on_confirmed(B, 1);
-        merge.on_new_own_id(B, new);
-        publish(&mut merge, new, b"2");
-        assert_eq!(drain_around_confirmation(&mut merge), b"1");
-        merge.on_confirmed(A, 1);
-        assert_eq!(drain_around_confirmation(&mut merge), b"!2");
-    }
-
-    #[test]
-    fn a_message_that_was_overtaken_is_a_gap() {
+    fn overtaking_a_lost_shard_is_a_gap() {
         let mut merge = both();
         merge.on_succession(B, Succession { from: (A, Index(10)), at: Index(5) });
         publish(&mut merge, B, b"2");
         assert_eq!(drain(&mut merge), b"");
         merge.set_responsiveness(A, Responsiveness::Lost);
-        assert_eq!((drain(&mut merge), merge.has_gap), (b"2".to_vec(), false));
-        publish(&mut merge, A, b"1");
-        assert!(merge.has_gap);
+        assert_eq!((drain(&mut merge), merge.has_gap), (b"2".to_vec(), true));
     }
 }

@@ -1,5 +1,5 @@
 //! Messages between a node with subscribers or caching clients and the leader of another shard
-//! (`docs/internals/shards-pubsub.md#pubsub-between-shards`). They use the kinds 20 to 29 of
+//! (`docs/internals/shards.md#pubsub-between-shards`). They use the kinds 20 to 29 of
 //! [`crate::shards::message`].
 
 use base::shards::ShardId;

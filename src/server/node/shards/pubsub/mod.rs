@@ -1,4 +1,4 @@
-//! Pub/Sub and client-side caching across shards (`docs/internals/shards-pubsub.md#pubsub-between-shards`).
+//! Pub/Sub and client-side caching across shards (`docs/internals/shards.md#pubsub-between-shards`).
 //!
 //! | module | what it owns |
 //! |---|---|

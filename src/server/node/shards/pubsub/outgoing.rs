@@ -4,7 +4,11 @@
 
 use super::message::{Chunk, PubSubResponse};
 use crate::shards::{message::Answer, origins::Origins};
-use base::{limits::Timing, time::Instant};
+use base::{
+    limits::Timing,
+    probe::{Mutant, planted},
+    time::Instant,
+};
 use data::{
     messages::{Message, Place, Topic, Topics},
     store::strong::Change,
@@ -173,7 +177,7 @@ impl Listener {
     ) -> bool {
         let (backlog, counts) = (strong.backlog(), strong.subscriptions().of_origin(origin));
         while has_room(origin, origins) {
-            let has_gap = self.read < backlog.known_after;
+            let has_gap = self.read < backlog.known_after && !planted(Mutant::HidesFeedGap);
             if has_gap {
                 (self.read, self.sent) = (backlog.known_after, backlog.known_after);
             }
@@ -183,7 +187,8 @@ impl Listener {
             self.read = backlog.read((self.read, end), CHUNK_SIZE_MAX, |note| {
                 let is_wanted = |message| {
                     counts.is_some_and(|counts| covers(counts, message))
-                        || covers(&self.unsubscribed, message)
+                        || (covers(&self.unsubscribed, message)
+                            && !planted(Mutant::UnsubscribesEarly))
                 };
                 if Message::decode(note).is_none_or(is_wanted)
                     && Place::of_note(note).is_none_or(|place| OriginId(place.origin) == origin)

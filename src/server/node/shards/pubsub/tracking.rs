@@ -1,5 +1,5 @@
 //! Client-side caching across shards: this node asks the leaders of other shards to report changes of the keys that its
-//! clients cache (`docs/internals/shards-pubsub.md#client-side-caching-across-shards`). Everything registered with a
+//! clients cache (`docs/internals/shards.md#client-side-caching-across-shards`). Everything registered with a
 //! leader lasts for one link and one term.
 
 use super::message::PubSubRequest;
@@ -71,7 +71,9 @@ impl Caches {
     /// Handles gaining or losing the link to the leader of a shard.
     pub(in crate::shards) fn on_reach(&mut self, shard: ShardId, is_in_reach: bool) {
         let lost = self.sources.remove(&shard).filter(|lost| lost.state == TrackingState::Tracking);
-        if let Some(TrackedShard { clients, .. }) = lost {
+        if let Some(TrackedShard { clients, .. }) =
+            lost.filter(|_| !planted(Mutant::CachesOverFailover))
+        {
             self.losses.push(LostInvalidations { clients, prefixes_after: 0 });
         }
         if is_in_reach {
@@ -122,7 +124,7 @@ impl Caches {
                         // Another connection may have read a key that has changed in the meantime.
                         let prefixes_after = std::mem::replace(confirmed, number);
                         let lost = LostInvalidations { clients: BTreeSet::new(), prefixes_after };
-                        self.losses.push(lost);
+                        self.losses.extend((!planted(Mutant::TrustsLatePrefixes)).then_some(lost));
                     }
                     (Notice::Changed { key, is_listed: true, .. }, Some(source)) => {
                         source.changed.push(key.into());
