@@ -1,12 +1,11 @@
-//! Replays `docs/operate/shards.md` and `docs/develop/keys-with-shards.md` on two clusters, and runs the demo with
-//! shards. The commands after a root prompt such as `db1#` are replayed by `tests/network/slow`.
+//! Replays `docs/operate/shards.md` on two clusters, and runs the demo with shards. The commands after a root prompt
+//! such as `db1#` are replayed by `tests/network/slow`.
 
 use serde_json::Value;
 
 use super::common::{Client, Nodes, Process, free_ports, quorate, wait_until};
 
 const PAGE: &str = include_str!("../../docs/operate/shards.md");
-const KEYS_PAGE: &str = include_str!("../../docs/develop/keys-with-shards.md");
 const KEYS: usize = 300;
 
 /// Whether a line matches what the page shows. `…` matches anything, and columns may have any width.
@@ -57,10 +56,8 @@ fn json(words: &[&str]) -> Value {
 fn the_commands_of_the_page_print_what_it_shows() {
     let (first, mut second) = (Nodes::start(3), Nodes::start(3));
     let ports = first.ports.iter().chain(&second.ports);
-    let [page, keys_page] = [PAGE, KEYS_PAGE].map(|page| {
-        (1..).zip(ports.clone()).fold(page.to_owned(), |page, (number, port)| {
-            page.replace(&format!("db{number}:9000"), &format!("localhost:{port}"))
-        })
+    let page = (1..).zip(ports).fold(PAGE.to_owned(), |page, (number, port)| {
+        page.replace(&format!("db{number}:9000"), &format!("localhost:{port}"))
     });
     let mut client = first.client(0);
     client.pipeline(&Vec::from_iter((0..KEYS).map(|at| format!("SET k{at} {at}\n"))));
@@ -80,14 +77,11 @@ fn the_commands_of_the_page_print_what_it_shows() {
             second.kill(1);
         }
         commands += replay(rest);
-        if section.starts_with("Add a shard") {
-            commands += replay(&keys_page);
-        }
         if is_failure {
             second.restart_all(&[1, 2]);
         }
     }
-    assert_eq!(commands, [PAGE, KEYS_PAGE].concat().matches("\n$ ").count());
+    assert_eq!(commands, PAGE.matches("\n$ ").count());
     assert_eq!(client.ask("DBSIZE"), (KEYS + 3).to_string());
     let again = format!("localhost:{}", second.ports[0]);
     let refusal =

@@ -29,13 +29,14 @@ const REPLACE_IN_SHARD: Section = (SHARDS, "Replace a machine of a shard");
 const SET_UP: [Section; 3] =
     [(CLUSTER, "Start the nodes"), CREATE_USER, (CLUSTER, "Check the cluster")];
 /// The sections for one shard in the order of their replay, each with the commands that cause its fault.
-const STEPS: [(Section, Option<&str>); 17] = [
+const STEPS: [(Section, Option<&str>); 18] = [
     ((RESTARTS, "Stop a node"), None),
     ((RESTARTS, "Move the leadership"), None),
     (BACK_UP, None),
     (RESTORE, Some("db1# quorate cli SET name wrong\nOK")),
     ((FAILURES, "One node lost"), Some("db3# end KILL")),
     ((FAILURES, "Majority lost"), Some("db2,db3# end KILL; rm /var/lib/quorate/*")),
+    ((FAILURES, "Damaged files"), Some(DAMAGE_ALL_COPIES)),
     ((FAILURES, "Disk full"), Some("db1# ! cat /dev/zero > /var/lib/quorate/log-1.damaged-1")),
     ((FAILURES, "Memory full"), Some("db1# quorate cli CONFIG SET maxmemory 1")),
     ((FAILURES, "Clock wrong"), Some("db2# set_clock +3600")),
@@ -49,6 +50,12 @@ const STEPS: [(Section, Option<&str>); 17] = [
     ((MEMBERS, "Replace a machine"), Some("db3# end KILL")),
 ];
 
+const DAMAGE_ALL_COPIES: &str = "\
+db3# end KILL
+db1# for key in doomed one two three; do quorate cli SET $key 1; done
+OK
+db1,db2# end KILL; LC_ALL=C sed -i s/doomed/DOOMED/ /var/lib/quorate/log-*
+all# systemctl start quorate";
 const PREPARE: &str = "mkdir -p /etc/{quorate,cron.daily} /var/lib/quorate && set_clock +0 && \
     mount -t tmpfs -o size=256m none /var/lib/quorate";
 const SECOND_SHARD: &str = "\
