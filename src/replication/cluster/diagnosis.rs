@@ -194,10 +194,14 @@ impl Cluster {
             peers.names(|peer| peer.votes)
         };
         if !voting.is_empty() {
+            let may_merge = peers.reasons(own).any(|(_, why)| why == NotVoting::Damaged)
+                && disaster::blockers(peers, own, true).is_empty();
+            let unless =
+                if may_merge { "they merge their logs within seconds; if not, and " } else { "" };
             return Some(format!(
-                "{stuck}; if their directories are the right ones, restart {voting} with --cold-start to go on \
-                 from all disks, without the writes that none of them has. This does the same without a \
-                 restart: quorate members rescue"
+                "{stuck}; {unless}if their directories are the right ones, restart {voting} with --cold-start to go \
+                 on from all disks, without the writes that none of them has. This does the same without a \
+                 restart: quorate members rescue --accept-loss"
             ));
         }
         let missing = match &self.logs {
@@ -206,6 +210,14 @@ impl Cluster {
             Logs::Complete | Logs::Unmerged => String::new(),
         };
         let blockers = disaster::blockers(peers, own, self.logs == Logs::Complete);
+        if !missing.is_empty()
+            && blockers.iter().all(|(_, why)| *why == NotVoting::Damaged)
+            && !blockers.is_empty()
+        {
+            return Some(format!(
+                "{stuck}; {missing}to go on, run: quorate members rescue --accept-loss"
+            ));
+        }
         let advice = blockers.into_iter().map(|(member, why)| self.advice(member, why));
         match Vec::from_iter(advice).join("; ") {
             advice if advice.is_empty() => {
