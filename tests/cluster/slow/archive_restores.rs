@@ -742,6 +742,8 @@ fn archives_and_backup_files_are_restored_from_s3() {
         );
         let written_ms = tool::output::now_ms();
         wait_for("an archive with that write", || {
+            // An idle cluster rarely records that its archive is complete.
+            check(&nodes, 1, &[&format!("SET round {round}")]);
             let verified: Json =
                 serde_json::from_str(&minio.quorate(&["verify", archive, "--json"]).stdout).ok()?;
             verified["last_entries"][0]["complete_until_unix_ms"]
