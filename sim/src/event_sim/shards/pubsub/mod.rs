@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `channels` | the published messages, and the oracle for what one subscriber has received |
 //! | `subscribers` | publishers and subscribers |
-//! | `skipped_shards` | the nodes that have missed the whole life of a shard |
+//! | `skipped_shards` | the nodes that have missed the whole life of a shard, or whose shard has got another ID |
 //! | `caches` | clients with CLIENT TRACKING, and their oracle |
 //! | `keyspace` | subscribers of keyspace events, and the oracles for those events and for eviction |
 
