@@ -20,6 +20,8 @@ pub(super) struct AclFiles {
     pub(super) contents: Vec<AclFile>,
     /// The newest committed users.
     pub(super) users: Arc<Catalog>,
+    /// Whether the first shard has started from older disks. It then no longer knows which contents it has applied.
+    pub(super) is_rolled_back: bool,
     /// The contents that have been in force.
     applied: BTreeSet<usize>,
     /// The contents that leaders have proposed, by the number of their users. Several may be committed in one turn.

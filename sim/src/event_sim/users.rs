@@ -177,6 +177,7 @@ impl World<'_> {
         let users = &node.tables().users().catalog;
         if self.case.config.acl_file_changes_ms.is_empty()
             || self.disaster_loss.last_start_us().is_some()
+            || self.acl_files.is_rolled_back
             || users.number <= self.acl_files.users.number
         {
             return Ok(());

@@ -175,6 +175,26 @@ fn a_full_shard_refuses_a_write_that_was_admitted_before_the_last_other_shard_le
 }
 
 #[test]
+fn shards_settle_after_the_first_has_used_a_plan_number_twice() {
+    assert_eq!(failure(include_str!("one_plan_number_twice.json")), None);
+}
+
+#[test]
+fn a_slot_that_older_disks_give_to_a_removed_shard_stays_with_its_owner() {
+    assert_eq!(failure(include_str!("slot_given_to_a_removed_shard.json")), None);
+}
+
+#[test]
+fn a_first_shard_on_older_disks_may_apply_an_acl_file_again() {
+    assert_eq!(failure(include_str!("acl_file_after_older_disks.json")), None);
+}
+
+#[test]
+fn a_leader_leaves_the_other_members_their_share_of_the_disk() {
+    assert_eq!(failure(include_str!("strong_and_leaderless_share_a_disk.json")), None);
+}
+
+#[test]
 fn a_seed_with_shards_gives_one_hash() {
     let report = run_twice(&Case::draw_shards(10, None), Simulator::Event);
     assert_eq!(report.failure, None);

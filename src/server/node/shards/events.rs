@@ -407,6 +407,16 @@ impl Shards {
     }
 
     pub(super) fn on_assignment(&mut self, now: Instant, assignment: &TargetAssignment) {
+        // The first shard has used this number twice, so it was rolled back. A higher number makes it notice (S11).
+        if let Some(own) = &mut self.assignment
+            && (own.cluster, own.number) == (assignment.cluster, assignment.number)
+            && own != assignment
+        {
+            tracing::warn!(number = own.number, "shard 0 has made two plans with the same number");
+            own.number += 1;
+            (self.needs_update, self.is_dirty, self.review.is_due) = (true, true, true);
+            self.remind(now, ShardId::FIRST);
+        }
         let is_newer = self
             .assignment
             .as_ref()

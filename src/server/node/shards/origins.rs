@@ -38,8 +38,9 @@ pub(super) struct AcceptedLink {
     pub(super) link: Link,
     /// The cluster ID in the origin's assignment.
     pub(super) cluster: u64,
-    /// The number of the newest assignment that the origin has.
-    assignment: u64,
+    /// The lowest number of an assignment that the origin is to be sent. At first that is the number of its own, which
+    /// may differ from this node's after a rollback (S11).
+    next_assignment: u64,
     /// The origin's shard and address when it dialed. Either can change while the link is open.
     pub(super) shard: ShardId,
     pub(super) address: Option<MemberAddress>,
@@ -87,7 +88,7 @@ impl Origins {
                 id: link,
                 link: Link::new(now),
                 cluster,
-                assignment,
+                next_assignment: assignment,
                 shard,
                 address,
                 has_holding: false,
@@ -183,8 +184,8 @@ impl Origins {
             if accepted.cluster != assignment.cluster {
                 continue;
             }
-            if *me == ShardId::FIRST && accepted.assignment < assignment.number {
-                accepted.assignment = assignment.number;
+            if *me == ShardId::FIRST && accepted.next_assignment <= assignment.number {
+                accepted.next_assignment = assignment.number + 1;
                 accepted.link.send(|out| Answer::TargetAssignment(assignment.clone()).encode(out));
             }
             if !std::mem::replace(&mut accepted.has_holding, true) {

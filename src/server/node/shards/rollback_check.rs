@@ -155,6 +155,20 @@ impl Comparison<'_> {
         })
     }
 
+    /// Returns the parts of `slots` that a rolled-back shard has given to a removed one, under the ownership number that
+    /// they have here. No node listens to a removed shard, so only a higher number can correct that.
+    fn given_to_removed(
+        &self,
+        group: DatabaseGroup,
+        slots: &Slots,
+        own: Owner,
+    ) -> impl Iterator<Item = Slots> {
+        let reported = self.reported.values().flat_map(move |it| group.of(it).within(slots));
+        reported
+            .filter(move |(_, of)| of.epoch == own.epoch && *of != own && self.is_removed(of.shard))
+            .map(|(slots, _)| slots)
+    }
+
     fn overtaken(&self, group: DatabaseGroup) -> Vec<Overtaken> {
         let (ShardState { me, holding, .. }, mut all) = (self.shard_state, Vec::new());
         let mut known = Cow::Borrowed(self.known[group as usize]);
@@ -172,6 +186,8 @@ impl Comparison<'_> {
                 if group == DatabaseGroup::Levels {
                     all.extend(self.in_forgotten_moves(&slots, own));
                 }
+                let rivals = self.given_to_removed(group, &slots, own);
+                all.extend(rivals.map(|slots| (slots, own.epoch, after(own, *me))));
                 // After a rollback this shard aborted a move that it had completed, so both shards own the slots in the
                 // same epoch.
                 for (slots, Owner { shard, .. }) in self.assignment.targets.within(&slots) {

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use base::shards::{Phase, ShardId, ShardState, TargetAssignment};
+use base::shards::{Phase, ShardId, ShardState};
 use data::command::op::Answer;
 use memory_disk::MemoryDisk;
 use node::Node;
@@ -105,6 +105,7 @@ impl Copies {
         world.log(format_args!("{:?} start from older disks, cold: {is_cold}", self.nodes));
         self.nodes.clone().for_each(|node| world.go_down(node, true));
         world.raft_log(self.nodes.start).forget_all();
+        world.acl_files.is_rolled_back |= self.nodes.start == 0;
         for (node, disk) in self.nodes.clone().zip(self.disks) {
             world.hosts[node].drive.replace(disk);
             world.hosts[node].cold_start = is_cold;
@@ -216,11 +217,7 @@ fn unsettled(world: &World<'_>) -> Option<String> {
         return Some(format!("n{node} is of a shard, of which the first cluster knows nothing"));
     };
     for shard in &assignment.shards {
-        // Without `--cold-start` the first shard may have given an assignment number to other users.
-        let follows = |own: &TargetAssignment| {
-            (own.number, &own.targets) == (assignment.number, &assignment.targets)
-        };
-        let members = all().filter(|(_, own)| own.me == shard.id && follows(&own.assignment));
+        let members = all().filter(|(_, own)| own.me == shard.id && own.assignment == *assignment);
         if shard.phase != Phase::Active || members.count() < world.case.cluster_size() {
             return Some(format!("shard {} does not follow {assignment:?}", shard.id));
         }
