@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use super::{
     gauge::Gauge,
-    share::{Baseline, Spread},
+    share::{Baseline, Spread, room_for, size_of_records},
 };
 use crate::{checkpoint::Checkpoint, peers::Peers};
 use base::{
@@ -132,6 +132,17 @@ impl Disk {
     /// See [`Baseline::room_for_others`].
     pub(super) fn room_for_others(&self, databases: Databases<'_>, spread: Spread) -> i64 {
         self.baseline.room_for_others(databases, spread)
+    }
+
+    /// Returns the part of `left` bytes that a leader may use for large writes. While databases 1 and 2 are in use, the
+    /// other members may be using their [shares](super::share) at the same time.
+    #[inline]
+    pub(super) fn share_of_leader(&self, left: i64, databases: Databases<'_>, raft: &Raft) -> i64 {
+        if !self.is_tight || left <= 0 || size_of_records(databases) == 0 {
+            return left;
+        }
+        let in_flight = room_for(raft.size_after(raft.commit()) as i64);
+        ((left + in_flight) / (1 + self.others) - in_flight).max(0)
     }
 
     /// Notes which members are in sync. Called before each [`Disk::measure`].

@@ -34,6 +34,7 @@ use eviction::Eviction;
 use leaderless::Replica;
 use lowest::Lowest;
 use memory::{charged, excess, has_too_many_tombstones, of_strong};
+use raft::Raft;
 use share::Spread;
 use usage::{Usage, UsageView};
 
@@ -156,7 +157,12 @@ impl Capacity {
     }
 
     /// Returns what the requests that this node runs as the leader may add, to its memory and to a majority's disks.
-    pub(crate) fn headroom(&self, databases: Databases<'_>, settings: &Settings) -> Headroom {
+    pub(crate) fn headroom(
+        &self,
+        databases: Databases<'_>,
+        settings: &Settings,
+        raft: &Raft,
+    ) -> Headroom {
         let (settings, disk_free) =
             (&*of_strong(databases, settings), self.disk.usable_at_majority());
         let disk_left = disk_free - room_kept(databases);
@@ -168,7 +174,7 @@ impl Capacity {
             excess: settings.data_excess() as i64,
             evicts: false,
             disk_free,
-            disk_left,
+            disk_left: self.disk.share_of_leader(disk_left, databases, raft),
         };
         if let limit @ 1.. = settings.data_limit().min(Headroom::UNLIMITED as u64) {
             let shortage = self.memory_shortage(databases, settings);

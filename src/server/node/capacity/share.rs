@@ -82,6 +82,6 @@ pub(super) const fn room_for(size: i64) -> i64 {
     size + checkpoint_room(size)
 }
 
-fn size_of_records(databases: Databases<'_>) -> u64 {
+pub(super) fn size_of_records(databases: Databases<'_>) -> u64 {
     databases.bytes(Db::QUORUM) + databases.bytes(Db::EVENTUAL)
 }

@@ -158,8 +158,9 @@ impl Node {
         let observer = &self.monitoring.observer;
         self.strong.slow_commands.least = observer.slow_from();
         self.strong.lua_mut().set_monitored(observer.monitors.is_on());
+        let raft = self.raft();
         let headroom =
-            self.raft().leads().map(|_| self.capacity.headroom(self.databases(), self.settings()));
+            raft.leads().map(|_| self.capacity.headroom(self.databases(), self.settings(), raft));
         self.with_strong(now, |strong, turn| {
             turn.headroom = headroom;
             strong.end_turn(turn);
