@@ -2,7 +2,7 @@
 
 use super::disk::Drive;
 use crate::chance::Chance;
-use log::{Disk as _, Home, Mode};
+use log::{Disk as _, Fault, Finding, Home, Mode};
 use memory_disk::{Fate, MemoryDisk, Misdirection};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -97,6 +97,7 @@ impl Drive {
         let last = left.map(|verified| verified.last).unwrap_or_default();
         let lost = last < if self.everysec { seen.last } else { seen.synced };
         self.note_shorter(lost);
+        self.lacks_frames |= cut && lost;
         lost
     }
 
@@ -128,6 +129,12 @@ impl Drive {
     /// Whether the disk has damage that no start has detected yet.
     pub(super) fn is_harmed(&self) -> bool {
         !self.rotten.is_empty() || self.medium.has_misdirected()
+    }
+
+    /// Whether faults have caused the damage that a start has found.
+    pub(super) fn explains(&self, findings: &[Finding]) -> bool {
+        let is_shorter = |finding: &Finding| matches!(finding.fault, Fault::Shorter { .. });
+        self.is_harmed() || self.forgets || (self.lacks_frames && findings.iter().all(is_shorter))
     }
 
     /// Whether the disk has undetected damage, or will have it after the next write.

@@ -94,6 +94,9 @@ pub(super) struct Drive {
     pub(super) is_scrubbed: bool,
     /// The name and the removed tail of the segment that was truncated, if no incarnation has started since.
     pub(super) cut: Option<(String, Vec<u8>)>,
+    /// Whether frames that the node relied on were cut off, and no incarnation has started since. After a graceful
+    /// shutdown the disk itself records the log's length, so a start finds damage, whatever the machine remembers.
+    pub(super) lacks_frames: bool,
 }
 
 impl Drive {
@@ -141,6 +144,7 @@ impl Drive {
             self.wrong = Some("does not say that it may have lost what was not synced");
         }
         (self.loss, self.unsynced, self.cut, self.is_scrubbed) = (loss, false, None, false);
+        self.lacks_frames = false;
         let found = Found::of(&opened, disaster);
         let mut appender = opened.appender;
         appender.set_segment_size(segment_size);
@@ -345,7 +349,7 @@ impl Drive {
     /// Replaces the disk with `medium`, and makes the machine forget the length of the log.
     pub(super) fn replace(&mut self, medium: MemoryDisk) {
         (self.medium, self.rotten, self.shortened) = (medium, Vec::new(), true);
-        (self.seen, self.cut) = (None, None);
+        (self.seen, self.cut, self.lacks_frames) = (None, None, false);
         (self.closed, self.unsynced, self.forgets) = (false, false, false);
         self.plan_trouble();
     }
@@ -434,8 +438,8 @@ impl World<'_> {
                     self.check_versions(id, &node);
                     return Some(node);
                 }
-                Err(OpenError::Damage(_))
-                    if (drive.is_harmed() || drive.forgets) && mode == Mode::Normal =>
+                Err(OpenError::Damage(findings))
+                    if drive.explains(&findings) && mode == Mode::Normal =>
                 {
                     // A member repairs by itself. A single node's operator starts it with `--repair`.
                     self.note_damage(id);

@@ -99,8 +99,8 @@ struct World<'c> {
     impostor: Option<Impostor>,
     /// How often impostors reached each hook.
     impostor_hooks: Vec<u64>,
-    /// Snapshots of the disks that will be rolled back, by index of the fault.
-    snapshots: BTreeMap<usize, MemoryDisk>,
+    /// Snapshots of the disks that will be rolled back, by index of the fault, each with `Drive::lacks_frames`.
+    snapshots: BTreeMap<usize, (MemoryDisk, bool)>,
     sim_clients: Vec<SimClient>,
     history: Vec<Entry>,
     queues: queue_state::Queues,

@@ -529,7 +529,7 @@ impl World<'_> {
     fn take_snapshot(&mut self, fault: usize, node: usize) {
         let drive = &self.hosts[node].drive;
         if !drive.may_be_harmed() {
-            self.snapshots.insert(fault, drive.copy());
+            self.snapshots.insert(fault, (drive.copy(), drive.lacks_frames));
         }
     }
 
@@ -539,8 +539,8 @@ impl World<'_> {
         let is_safe =
             self.may_lose(node) && self.is_calm() && !self.hosts[node].drive.may_be_harmed();
         let snapshot = self.snapshots.remove(&fault);
-        let Some(snapshot) =
-            snapshot.filter(|it| is_safe && self.is_known_to_be_older(node, it.clone()))
+        let Some((snapshot, lacks_frames)) =
+            snapshot.filter(|(it, _)| is_safe && self.is_known_to_be_older(node, it.clone()))
         else {
             self.fired[FaultClass::SetBack as usize] -= 1;
             return;
@@ -548,6 +548,7 @@ impl World<'_> {
         self.go_down(node, true);
         let host = &mut self.hosts[node];
         host.drive.replace(snapshot);
+        host.drive.lacks_frames = lacks_frames;
         host.lose();
         host.log_end_unknown = true;
         self.note_loss(true, self.net.now_us);

@@ -3,6 +3,7 @@
 use base::probe::{Hook, Mutant};
 use sim::{
     case::{Case, Fault, FaultKind, When},
+    oracle::Failure,
     runner::{Simulator, run_case},
 };
 
@@ -51,4 +52,15 @@ fn the_oracles_find_a_merge_that_loses_entries() {
         let case = cases.find(|case| oracle_with(case, Some(bug)).is_some());
         assert_eq!(case.map(|case| oracle_with(&case, None)), Some(None), "{bug:?}");
     }
+}
+
+fn failure(json: &str) -> Option<Failure> {
+    run_case(&Case::from_json(json).expect("a case"), Simulator::Event, false).failure
+}
+
+/// The node had stopped gracefully, so its disk records how long the log was.
+#[test]
+fn a_node_repairs_a_cut_log_whose_length_its_machine_has_forgotten() {
+    assert_eq!(failure(include_str!("cut_log_after_a_stop.json")), None);
+    assert_eq!(failure(include_str!("snapshot_of_a_cut_log.json")), None);
 }
