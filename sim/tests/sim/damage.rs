@@ -64,3 +64,8 @@ fn a_node_repairs_a_cut_log_whose_length_its_machine_has_forgotten() {
     assert_eq!(failure(include_str!("cut_log_after_a_stop.json")), None);
     assert_eq!(failure(include_str!("snapshot_of_a_cut_log.json")), None);
 }
+
+#[test]
+fn a_flipped_bit_is_repaired_before_a_member_votes_with_an_older_disk() {
+    assert_eq!(failure(include_str!("damage_before_an_older_disk.json")), None);
+}
