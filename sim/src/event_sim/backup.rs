@@ -3,15 +3,18 @@
 //! A backup fetches the snapshot of database 0 from one node. For the other databases [`ClusterCopy`] decides what it
 //! requests, as in the real command; only the connections are simulated.
 
-use base::record::Db;
+use base::{record::Db, time::Millis};
 use data::store::{Databases, Store, strong::Tables};
-use node::backup::{BackupReader, ClusterCopy, Next, Piece};
+use node::{
+    ArchiveState, Measured, Node,
+    backup::{BackupReader, ClusterCopy, Next, Piece},
+};
 
 use super::{
     World,
     archives::{CATCH_UP_MS, Member, TICK_MS},
     ending::COMPARE_MS,
-    net::{Call, Caller, EndId, Event, Owner},
+    net::{Call, Caller, EndId, Event, Owner, Segment},
     redis_replica::{Ending, RedisReplica},
 };
 use crate::{
@@ -20,7 +23,7 @@ use crate::{
     dialect::records,
     history::{Entry, Outcome},
     node_config::port_of,
-    oracle::{Failure, Replica, Taken, redis_replica},
+    oracle::{Failure, Kind, Replica, Taken, redis_replica},
     trace::EventKind,
 };
 
@@ -448,6 +451,34 @@ impl World<'_> {
         })
     }
 
+    /// An upgraded cluster has no identity, and so no archive, while a member has always been missing. The leader must
+    /// report that, and the operator then removes the member, as the status advises.
+    fn remove_member_for_identity(&mut self) -> Result<(), Failure> {
+        let is_stuck = |node: &Node| {
+            node.raft().leads().is_some()
+                && node.raft_applied().is_some()
+                && node.cluster_identity().is_none()
+        };
+        let leader = self.members().find(|(_, node)| is_stuck(node)).map(|(id, _)| id);
+        let missing = (0..self.hosts.len()).find(|id| !self.case.config.core.contains(id));
+        let (Some(id), Some(missing), true) = (leader, missing, self.case.config.upgraded) else {
+            return Ok(());
+        };
+        let now = self.now(id);
+        let Some(node) = self.hosts[id].node.as_mut() else { return Ok(()) };
+        let archive = Some(ArchiveState { lag: Millis(0), lag_max: Millis(1), failure: None });
+        node.handle_measured(now, Measured { archive, ..Measured::default() });
+        if !node.problem_names(now).contains(&"archive_behind") {
+            let detail = format!("n{id} does not report that it archives nothing");
+            return Err(Failure::new(Kind::Safety, "archive", &detail));
+        }
+        if let Some((_, end, _)) = self.call_any(id, Owner::Nobody) {
+            let request = format!("MEMBERS REMOVE {missing} DEAD\r\n");
+            self.net.transmit(end, Segment::Bytes(request.into_bytes()));
+        }
+        Ok(())
+    }
+
     /// Waits until the archive has caught up. The cluster must have settled.
     pub(super) fn end_archives(&mut self) -> Result<(), Failure> {
         let until_us = self.net.now_us + (CATCH_UP_MS + self.case.settle_ms()) * 1000;
@@ -456,6 +487,7 @@ impl World<'_> {
             if self.net.now_us > until_us {
                 return Err(failure);
             }
+            self.remove_member_for_identity()?;
             self.advance(5 * TICK_MS)?;
             self.false_claim.take().map_or(Ok(()), Err)?;
         }

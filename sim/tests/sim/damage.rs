@@ -69,3 +69,8 @@ fn a_node_repairs_a_cut_log_whose_length_its_machine_has_forgotten() {
 fn a_flipped_bit_is_repaired_before_a_member_votes_with_an_older_disk() {
     assert_eq!(failure(include_str!("damage_before_an_older_disk.json")), None);
 }
+
+#[test]
+fn an_upgraded_cluster_reports_that_it_cannot_archive_until_its_lost_member_is_removed() {
+    assert_eq!(failure(include_str!("upgraded_without_a_member.json")), None);
+}

@@ -8,7 +8,10 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::address::{MEMBERS_MAX, MemberAddress, NAME_SIZE_MAX};
+use super::{
+    ClusterIdentity,
+    address::{MEMBERS_MAX, MemberAddress, NAME_SIZE_MAX},
+};
 use crate::record::{
     NodeId,
     fields::{Body, Fields},
@@ -27,7 +30,7 @@ const EPOCH_MAX: u32 = u32::MAX / 2;
 pub struct Configuration {
     /// The hash of the founders' names.
     pub cluster: u64,
-    /// The [identity](super::ClusterIdentity) of the cluster; 0 before the first membership change. If the cluster had
+    /// The [identity](ClusterIdentity) of the cluster; 0 before the first membership change. If the cluster had
     /// no identity at that change, this is its highest directory id, which distinguishes it from a cluster that is
     /// founded later at the same addresses.
     pub formed: u64,
@@ -113,6 +116,13 @@ impl Configuration {
 
     pub const fn is_first(&self) -> bool {
         self.epoch == 1
+    }
+
+    /// Returns the identity of the cluster, or `None` before its first membership change. A cluster that had chosen
+    /// none by then has one that is derived from `formed`, on which all members agree.
+    pub fn identity(&self) -> Option<ClusterIdentity> {
+        let derived = || ClusterIdentity::of(&[self.formed]);
+        (!self.is_first()).then(|| ClusterIdentity::from_bits(self.formed).unwrap_or_else(derived))
     }
 
     pub fn get(&self, id: NodeId) -> Option<&Member> {

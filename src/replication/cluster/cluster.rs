@@ -394,7 +394,7 @@ impl Cluster {
     }
 
     fn lacks_identity(&self) -> bool {
-        self.peers.members.configuration().is_first() && self.identity().is_none()
+        self.peers.members.configuration().is_first() && self.chosen_identity().is_none()
     }
 
     /// Adopts a chosen configuration that lists this node. A recovery in progress starts over, because it may need
@@ -430,7 +430,7 @@ impl Cluster {
         if self.lacks_identity() {
             self.adopt_identity(identity);
         }
-        if self.identity().is_some_and(|own| own != identity) {
+        if self.chosen_identity().is_some_and(|own| own != identity) {
             Err(IdentityError::Foreign)
         } else {
             Ok(())
@@ -742,17 +742,24 @@ impl Cluster {
         self.poll_timeout().is_none().then(|| self.rollback.loss_batch())
     }
 
-    /// Returns the cluster's identity, or `None` before the bootstrap and while a member runs a release without
-    /// identities.
+    /// Returns the cluster's identity. It has none before the bootstrap, nor after an upgrade from a release without
+    /// identities until all members have been connected or the members have changed.
     #[must_use]
-    pub const fn identity(&self) -> Option<ClusterIdentity> {
+    pub fn identity(&self) -> Option<ClusterIdentity> {
+        self.chosen_identity().or_else(|| self.peers.members.configuration().identity())
+    }
+
+    /// Returns the identity that peers compare. A derived one does not count, because a member that was cut off may
+    /// have chosen another, and must not be taken for a stranger.
+    #[must_use]
+    pub const fn chosen_identity(&self) -> Option<ClusterIdentity> {
         self.identity.get(self.peers.members.configuration())
     }
 
     #[must_use]
     pub fn provenance(&self) -> Provenance {
         let directory_ids = wire::directory_ids(self.bootstrap.directory_ids()).flatten().collect();
-        Provenance { identity: self.identity(), directory_ids }
+        Provenance { identity: self.chosen_identity(), directory_ids }
     }
 
     #[must_use]

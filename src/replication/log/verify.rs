@@ -84,7 +84,7 @@ impl Verified {
             Entry::Cluster { identity } => self.cluster = Some(*identity),
             Entry::Configuration { configuration, .. } => {
                 let formed = Configuration::decode(configuration)
-                    .and_then(|configuration| ClusterIdentity::from_bits(configuration.formed));
+                    .and_then(|configuration| configuration.identity());
                 self.cluster = formed.or(self.cluster);
             }
             Entry::Watermark { hlc, incarnations } => {

@@ -438,10 +438,9 @@ impl Node {
         !self.is_apart() && self.peers.iter().any(|peer| !peer.links.is_live())
     }
 
-    /// Returns the cluster's identity, or `None` before the cluster is bootstrapped and while a member runs a release
-    /// without identities.
+    /// Returns the cluster's identity, if it has one yet.
     #[must_use]
-    pub const fn cluster_identity(&self) -> Option<ClusterIdentity> {
+    pub fn cluster_identity(&self) -> Option<ClusterIdentity> {
         self.cluster.identity()
     }
 

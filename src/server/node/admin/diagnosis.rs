@@ -91,7 +91,7 @@ pub(crate) fn problems_to_log(
 
 fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + use<> {
     let ([disk_full, disk_low], [full, low]) = (disk_problems(node), memory_problems(node));
-    let archive = node.monitoring.stats.load.measured.and_then(|all| all.archive?.problem());
+    let archive = archive_problem(node);
     [disk_full, disk_low, archive, full, low, setting_problem(node), refusal_problem(node, now)]
         .into_iter()
         .chain(node.standby_problems(now))
@@ -129,6 +129,19 @@ fn acl_file_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
     let accounts = &node.clients.accounts;
     let text = accounts.acl_files.problem(now.mono).filter(|_| accounts.catalog().is_none())?;
     Some((Kind::AclFileDiffers, text.to_owned()))
+}
+
+/// An archive is filed under the identity of its cluster. Without one, nothing is uploaded to S3, and a restore ignores
+/// the copies in a directory.
+fn archive_problem(node: &Node) -> Option<(Kind, String)> {
+    let archive = node.monitoring.stats.load.measured?.archive?;
+    if node.cluster.identity().is_some() || !node.votes() || !node.strong.import().is_done() {
+        return archive.problem();
+    }
+    let text = "there is no usable archive, because this cluster has no identity until all its members have been \
+                connected; start and upgrade the missing ones, or remove each that is lost for good: quorate members \
+                remove ID --dead";
+    Some((Kind::ArchiveBehind, text.to_owned()))
 }
 
 fn foreign_archive_problem(node: &Node) -> Option<(Kind, String)> {

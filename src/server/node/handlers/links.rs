@@ -135,7 +135,7 @@ impl Node {
             self.links.write(link, |out| out.extend(horizon));
         }
         self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
-        if let Some(identity) = self.cluster_identity() {
+        if let Some(identity) = self.cluster.chosen_identity() {
             self.links.send(link, &Frame::Cluster { identity: identity.to_bits() });
         }
         if greeting.address.as_ref().is_some_and(|address| self.members.set_address(from, address))

@@ -80,7 +80,7 @@ impl LogCopy {
         let identity = match &source {
             Source::S3(archive) => Some(archive.identity()),
             Source::Folder(_) | Source::Node(_) => {
-                found?.or_else(|| ClusterIdentity::from_bits(home.configuration.as_ref()?.formed))
+                found?.or_else(|| home.configuration.as_ref()?.identity())
             }
         };
         // A restored checkpoint can reach the archive before its node has recorded the shards in the identity file.
