@@ -77,6 +77,30 @@ fn a_node_that_has_disconnected_because_of_its_full_disk_reconnects_as_soon_as_i
 }
 
 #[test]
+fn an_election_that_needs_a_lost_member_names_the_rescue_without_it() {
+    let mut three = Three::new();
+    assert_eq!(three.ask(0, "SET key value"), "+OK");
+    let (cluster, [first, second, lost]) = (&mut three.cluster, three.nodes);
+    (0..3).for_each(|node| cluster.sync(node));
+    (0..3).for_each(|node| cluster.lose_power(node));
+    (0..3).for_each(|node| cluster.restart(node));
+    // The member dies after the disaster recovery start, and before the election.
+    while ![first, second].iter().all(|id| cluster.node(*id).expect("it runs").votes()) {
+        if !(cluster.deliver() || cluster.run_disks() || cluster.run_due()) {
+            cluster.skip_to(cluster.next_timer().expect("a timer"));
+        }
+    }
+    cluster.crash(lost);
+    cluster.advance(Millis(10_000));
+    let (status, port) = (three.ask(0, "STATUS"), 9000 + lost);
+    let advice = format!(
+        "needs all members; start localhost:{port}, or go on without what is lost for good: quorate members rescue \
+         --dead ID"
+    );
+    assert!(status.contains(&advice), "{status}");
+}
+
+#[test]
 fn while_a_disk_is_stalled_only_its_own_node_can_be_stopped() {
     let mut three = Three::new();
     assert_eq!(objections(&mut three), ["", "", ""]);

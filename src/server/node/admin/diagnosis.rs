@@ -341,7 +341,7 @@ fn leader_problem(node: &Node, now: Now) -> Option<String> {
     let why = match node.strong.raft().leader() {
         None if needs_all => format!(
             "the election after a disaster recovery start needs all members; start {down}, or go on without \
-             what is lost for good: quorate members rescue"
+             what is lost for good: quorate members rescue --dead ID"
         ),
         None => "this node hears no leader; check the network between the members".to_owned(),
         Some(_) if !is_founded => {
