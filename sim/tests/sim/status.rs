@@ -3,6 +3,7 @@
 use base::probe::{Mutant, plant};
 use sim::{
     case::{Case, Fault, FaultKind, Op, Step, When},
+    oracle::Failure,
     runner::{Simulator, run_case},
 };
 
@@ -27,6 +28,10 @@ pub(crate) fn oracle_with(case: &Case, bug: Option<Mutant>) -> Option<&'static s
     failure.map(|failure| failure.oracle)
 }
 
+fn failure(json: &str) -> Option<Failure> {
+    run_case(&Case::from_json(json).expect("a case"), Simulator::Event, false).failure
+}
+
 #[test]
 fn a_node_that_refuses_for_ten_seconds_must_name_a_problem() {
     let mut case = counting_case(20_000, (2000..20_000).step_by(1000));
@@ -35,4 +40,10 @@ fn a_node_that_refuses_for_ten_seconds_must_name_a_problem() {
     case.faults = vec![kill(1), kill(2)];
     let found = oracle_with(&case, Some(Mutant::HidesProblems));
     assert_eq!((found, oracle_with(&case, None)), (Some("status"), None));
+}
+
+/// The stalled batch has a new bound on the follower's versions, so most of its frames wait for that batch.
+#[test]
+fn a_leader_learns_of_a_stalled_disk_that_holds_back_the_frames_of_its_follower() {
+    assert_eq!(failure(include_str!("stall_behind_held_frames.json")), None);
 }

@@ -270,8 +270,9 @@ impl PeerLink {
         self.congestion.poll_overdue_ping(now, heartbeat).then_some(from)
     }
 
-    /// Returns the bytes to write while frames that may contain versions wait for the disk. After `delay`, heartbeats
-    /// and the messages of the strong databases overtake them, so that a slow disk does not make this node seem dead.
+    /// Returns the bytes to write while frames that may contain versions wait for the disk. After `delay`, heartbeats,
+    /// health reports and the messages of the strong databases overtake them, so that a slow disk makes this node seem
+    /// neither dead nor healthy.
     pub fn poll_urgent(&mut self, now: Instant, delay: Millis) -> &[u8] {
         if !self.is_identified() {
             return &[];
@@ -285,6 +286,7 @@ impl PeerLink {
                 Frame::Logged { .. }
                 | Frame::Ping { .. }
                 | Frame::Pong { .. }
+                | Frame::Health { .. }
                 | Frame::Strong { .. },
             ) => Priority::Urgent,
             Ok(_) => Priority::Normal,

@@ -87,6 +87,17 @@ fn heartbeats_and_strong_messages_overtake_versions_but_not_a_configuration() {
 }
 
 #[test]
+fn a_health_report_stays_ahead_of_its_pong_when_that_overtakes_versions() {
+    let mut links = accepted();
+    links.set_side(ID, MEMBER);
+    let health = Frame::Health { condition: 2, unreached: 0 };
+    let pong = Frame::Pong { asked_ms: 7, wall_ms: 8 };
+    [Frame::Copy { record: b"version" }, health, pong].iter().for_each(|it| links.send(ID, it));
+    let open = links.peer_mut(ID).unwrap();
+    assert_eq!(open.poll_urgent(at(0), Millis(0)), encoded(&[health, pong]));
+}
+
+#[test]
 fn a_write_is_a_sign_of_life_only_if_the_link_was_backed_up() {
     let (mut links, timeout) = (accepted(), Millis(100));
     links.send(ID, &PING);
