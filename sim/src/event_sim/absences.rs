@@ -94,12 +94,13 @@ impl World<'_> {
     }
 
     /// Returns a failure if a node keeps too many tombstones, although the running members are a majority and all of
-    /// them vote.
+    /// them vote. A member that waits for a source takes part in no round, so no horizon can be raised.
     pub(super) fn piled_tombstones(&self) -> Option<Failure> {
         let config = &self.case.config;
         let can_go_on = (self.quorum()..config.nodes).contains(&config.core.len())
             && !self.case.changes_members()
-            && self.members().all(|(_, node)| node.votes());
+            && self.members().all(|(_, node)| node.votes())
+            && self.waiting_for_source().is_empty();
         self.members().filter(|_| can_go_on).find_map(|(id, node)| {
             let all =
                 [Db::QUORUM, Db::EVENTUAL].into_iter().flat_map(|db| node.store().records(db));

@@ -222,7 +222,32 @@ impl World<'_> {
 
     /// Whether a node must serve a database. Databases 0 and 1 need a majority of voting members.
     fn must_serve(&self, probe: &Probe) -> bool {
-        probe.db == 2 || self.must_serve_majorities(probe.node, probe.db == 0)
+        let is_blocked = probe.db == 1 && self.is_quorum_blocked(probe.node);
+        probe.db == 2 || (!is_blocked && self.must_serve_majorities(probe.node, probe.db == 0))
+    }
+
+    /// Whether database 1 must wait at a node, because that node or too many others wait for a source.
+    fn is_quorum_blocked(&self, node: usize) -> bool {
+        let waiting = self.waiting_for_source();
+        let takes_part = |id: &&usize| self.votes(**id) && !waiting.contains(id);
+        let count = self.case.config.core.iter().filter(takes_part).count();
+        waiting.contains(&node) || (!waiting.is_empty() && count < self.quorum())
+    }
+
+    /// Returns the members whose status says that they wait for a source, provided that one of them does lack a source.
+    /// The others need that one for a round.
+    pub(super) fn waiting_for_source(&self) -> Vec<usize> {
+        if !self.members().any(|(id, _)| self.lacks_source(id)) {
+            return Vec::new();
+        }
+        let says_so = |(id, node): &(usize, &Node)| {
+            node.problem_names(self.now(*id)).contains(&"catch_up_blocked")
+        };
+        let mut waiting = Vec::from_iter(self.members().filter(says_so).map(|(id, _)| id));
+        if !waiting.iter().any(|id| self.lacks_source(*id)) {
+            waiting.clear();
+        }
+        waiting
     }
 
     fn must_serve_majorities(&self, node: usize, is_strong: bool) -> bool {

@@ -1,6 +1,6 @@
 //! Tests the oracle for a node that keeps refusing its clients.
 
-use base::probe::{Mutant, plant};
+use base::probe::{Hook, Mutant, plant};
 use sim::{
     case::{Case, Fault, FaultKind, Op, Step, When},
     oracle::Failure,
@@ -46,4 +46,23 @@ fn a_node_that_refuses_for_ten_seconds_must_name_a_problem() {
 #[test]
 fn a_leader_learns_of_a_stalled_disk_that_holds_back_the_frames_of_its_follower() {
     assert_eq!(failure(include_str!("stall_behind_held_frames.json")), None);
+}
+
+/// Node 2 learns of a horizon that only node 0 has, and node 0 stops for good before node 2 has caught up.
+const LOST_HORIZON: &str = include_str!("horizon_of_a_lost_member.json");
+
+#[test]
+fn database_1_may_wait_for_the_only_holder_of_a_horizon_if_the_status_says_so() {
+    let case = Case::from_json(LOST_HORIZON).expect("a case");
+    let found = oracle_with(&case, Some(Mutant::HidesProblems));
+    assert_eq!((found, failure(LOST_HORIZON)), (Some("service"), None));
+}
+
+#[test]
+fn database_1_serves_again_when_the_only_holder_of_a_horizon_is_removed_as_dead() {
+    let mut case = Case::from_json(LOST_HORIZON).expect("a case");
+    (case.config.founders, case.config.core) = (Some(3), vec![0, 1, 2]);
+    let when = When::OnNth { node: 2, hook: Hook::FellBehind.name().to_owned(), nth: 1 };
+    case.faults.push(Fault { when, for_ms: 0, kind: FaultKind::Death { node: 0, fatal: false } });
+    assert_eq!(oracle_with(&case, None), None);
 }

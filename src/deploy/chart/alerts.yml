@@ -110,6 +110,14 @@ groups:
           summary: "A member of {{ $labels.job }} has acknowledged writes that the leader lacks"
           runbook: docs/operate/failures.md#diverged-logs
 
+      - alert: QuorateCatchUpBlocked
+        expr: max by (job) (quorate_problem{problem="catch_up_blocked"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Database 1 of {{ $labels.job }} waits for a member that is down"
+          runbook: docs/operate/failures.md#database-1-waits-for-a-member
+
       - alert: QuorateDataDamaged
         expr: quorate_problem{problem="data_damaged"} == 1
         labels: { severity: warning }

@@ -9,14 +9,34 @@
 //! A removed value may be a write that no other member ever had, so it is [saved](super::unmerged).
 
 use super::state::GarbageCollector;
-use crate::{Quorum, Replica, Requester, replica::horizon::Step, stream::repair::Dead};
+use crate::{Quorum, Replica, Requester, Stream, replica::horizon::Step, stream::repair::Dead};
 use base::{
+    members::{Intent, Votes},
     probe::{Hook, Mutant, planted, reached},
     record::{Db, NodeId, Record},
     time::Now,
 };
 use log::GroupCommit;
 use net::wire::Frame;
+
+impl Replica {
+    /// Whether this node is behind a horizon that no peer reports.
+    fn lacks_source(&self) -> bool {
+        let is_unreported = |awaited| self.streams().all(|stream| stream.horizon.hlc() < awaited);
+        self.horizon.awaited().is_some_and(is_unreported)
+    }
+
+    /// Whether database 1 is paused on this node because a member can't catch up. That is this node, or a peer that it
+    /// needs for the round which overrides a contested one.
+    pub fn is_catch_up_blocked(&self) -> bool {
+        let is_behind = |peer: &Stream| self.streams.is_live(peer.id) && peer.horizon.is_behind();
+        if self.horizon.is_behind() {
+            self.lacks_source()
+        } else {
+            self.horizon.is_contested() && self.streams().any(is_behind)
+        }
+    }
+}
 
 impl GarbageCollector {
     /// Raises and logs the horizon, starts a sweep, and notifies all peers. Up to `hlc`, this node must hold exactly
@@ -78,20 +98,39 @@ impl GarbageCollector {
         if let Some(source) = source.map(|stream| stream.id) {
             horizon.set_source(source, Step::Cleaning);
             streams.restart_repair(source, now);
-        } else if streams
-            .iter()
-            .all(|stream| streams.is_live(stream.id) && stream.horizon.hlc() < awaited)
-        {
-            tracing::warn!(
-                "all members that had removed tombstones without this node have lost data: keys of \
-                 databases 1 and 2 that they had deleted may be back"
-            );
-            self.give_up_horizon(now, replica, log, quorum);
+        } else if replica.lacks_source() {
+            self.maybe_give_up_horizon(now, replica, log, quorum);
         }
     }
 
-    /// Gives up the awaited horizon because no member has it. This node has been refusing records up to that horizon,
-    /// and needs them after all.
+    /// Gives up the awaited horizon, which no connected member has, unless a member that is away may return with it.
+    fn maybe_give_up_horizon(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        quorum: &mut Quorum<impl Requester>,
+    ) {
+        let (members, live) = (&replica.streams.members, replica.streams.links.live);
+        let away = members.peers().collect::<Votes>().without(live);
+        if away.count() > 0 {
+            let dead = members.configuration().those(|member| member.intent == Intent::Dead);
+            // A member that is declared dead may still run, so it gets time to connect after the links have changed.
+            if !dead.collect::<Votes>().includes(away) || now.mono < self.next_round_at {
+                return;
+            }
+            // The removal of those members waits for this node, and can still be taken back.
+            replica.raise_clock(replica.horizon.known());
+            replica.horizon.contest_awaited(away);
+        }
+        tracing::warn!(
+            "all members that had removed tombstones without this node have lost data or are declared \
+             dead: keys of databases 1 and 2 that they had deleted may be back"
+        );
+        self.give_up_horizon(now, replica, log, quorum);
+    }
+
+    /// Gives up the awaited horizon. This node has been refusing records up to that horizon, and needs them after all.
     fn give_up_horizon(
         &mut self,
         now: Now,

@@ -175,7 +175,10 @@ impl GarbageCollector {
         };
         let has_handed_over = ends.iter().all(has);
         let is_promised = replica.promise(log) >= round.hlc;
-        let is_ready = has_handed_over && is_promised;
+        // After giving up a horizon, this node lacks the records that it has refused in its peers' earlier passes.
+        let has_received =
+            ends.iter().all(|(id, _)| replica.stream(*id).is_some_and(|it| it.has_full_pass));
+        let is_ready = has_handed_over && has_received && is_promised;
         if round.coordinator != replica.streams.members.me() {
             if is_ready && ready.contains(round.coordinator) {
                 reached(Hook::RoundPrepared);

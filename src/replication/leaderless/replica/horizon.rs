@@ -169,6 +169,16 @@ impl Horizon {
         self.needed = self.prepared.map_or(self.needed, |open| open.hlc + 1);
     }
 
+    /// Treats the awaited horizon as a contested round of `holders`, the absent members that may have it. They would
+    /// refuse old records, so database 1 stays paused until a higher horizon is raised or they have left the cluster.
+    pub(crate) fn contest_awaited(&mut self, holders: Votes) {
+        let before = self.prepared.unwrap_or_default();
+        let coordinators = before.coordinators.with(holders);
+        self.prepared = Some(Prepared { hlc: self.awaited.max(before.hlc), coordinators });
+        self.handing_over = Default::default();
+        self.contest();
+    }
+
     /// Whether this node's records have changed in conflict with a round that it has prepared.
     pub(crate) fn is_contested(&self) -> bool {
         self.prepared.is_some_and(|open| open.hlc < self.needed)
@@ -363,6 +373,18 @@ mod tests {
         assert_eq!(aborted.needed(), None);
         overruled.fall_behind(10);
         assert_eq!((overruled.needed(), overruled.awaited()), (Some(10), Some(10)));
+    }
+
+    #[test]
+    fn a_horizon_of_dead_members_stays_contested_until_they_have_left() {
+        let mut horizon = with(10);
+        horizon.fall_behind(20);
+        horizon.contest_awaited(one(SOURCE));
+        horizon.raise(10);
+        assert!(!horizon.is_behind() && horizon.is_contested());
+        assert_eq!(horizon.needed(), Some(21));
+        horizon.abort(one(SOURCE));
+        assert_eq!(horizon.needed(), Some(10));
     }
 
     #[test]

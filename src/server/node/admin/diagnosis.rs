@@ -1,6 +1,6 @@
 //! Finds what is wrong with a node, and says what to do about it.
 
-use super::{indexes, shards::shard_problems};
+use super::{horizon, indexes, shards::shard_problems};
 use crate::{
     Busy, Node,
     capacity::{self, disk::checkpoint_estimate, memory::of_strong, stall::STALL},
@@ -64,6 +64,8 @@ pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
     let keeps_away = |problem: &&Problem| match problem.kind {
         Kind::DiskFull => node.capacity.disk.is_cut_off && node.members.len() > 1,
         Kind::CatchingUp => true,
+        // Only database 1 is refused, and possibly at all nodes.
+        Kind::CatchUpBlocked => false,
         Kind::IndexBuilding => node.trails_in_indexes(),
         Kind::ShardBehind => node.strong.is_forgotten(),
         // A fenced cluster serves reads, and its successor and the operator must reach it.
@@ -97,6 +99,7 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
         .chain(node.standby_problems(now))
         .chain([acl_file_problem(node, now)])
         .chain(stall_problems(node))
+        .chain([horizon::blocked_problem(node)])
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
         .flatten()

@@ -2,6 +2,7 @@
 
 mod can_stop;
 pub(crate) mod diagnosis;
+mod horizon;
 mod indexes;
 pub(crate) mod info;
 mod keyspace;

@@ -44,11 +44,12 @@ pub(crate) enum Kind {
     FormerSourceFenced,
     DataDamaged,
     MemberDiverged,
+    CatchUpBlocked,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 37] = [
+    pub(crate) const NAMES: [&str; 38] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -86,6 +87,7 @@ impl Kind {
         "former_source_fenced",
         "data_damaged",
         "member_diverged",
+        "catch_up_blocked",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -96,7 +98,7 @@ impl Kind {
     pub(crate) const fn label(self) -> Option<&'static str> {
         match self {
             Self::NoMajority | Self::MemberDown => None,
-            Self::Stuck => Some("stuck"),
+            Self::Stuck | Self::CatchUpBlocked => Some("stuck"),
             Self::Displaced => Some("displaced"),
             Self::DataDamaged => Some("damage"),
             Self::MemberDiverged => Some("diverged"),
@@ -140,6 +142,7 @@ impl Kind {
                 | Self::MemoryFull
                 | Self::ShardDown
                 | Self::ShardBehind
+                | Self::CatchUpBlocked
         )
     }
 }

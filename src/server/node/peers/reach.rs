@@ -74,6 +74,11 @@ impl ReachLog {
         self.differs_since = None;
     }
 
+    /// Whether a member has been unreachable for long enough to be logged.
+    pub(crate) fn is_down(&self, member: NodeId) -> bool {
+        self.members.get(&member).is_some_and(|reach| reach.is_logged)
+    }
+
     fn log_members(&mut self, now: Instant, members: &Members, peers: &Peers, delay: Millis) {
         self.members.retain(|id, _| members.configuration().get(*id).is_some());
         for peer in peers.iter() {

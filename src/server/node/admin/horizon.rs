@@ -1,0 +1,25 @@
+//! Finds out whether database 1 waits for the only members that have the tombstone horizon.
+
+use crate::{Node, monitoring::problems::Kind};
+
+/// Describes the problem if this node has paused database 1 until a member that is down returns or is removed. A missing
+/// majority is reported as a different problem.
+pub(super) fn blocked_problem(node: &Node) -> Option<(Kind, String)> {
+    if !node.replica.is_catch_up_blocked() || !node.peers.have_quorum() {
+        return None;
+    }
+    let away = Vec::from_iter(node.peers.iter().filter(|peer| !peer.links.is_live()));
+    // A node that falls behind closes all its links, so its source may be about to connect.
+    let reach = &node.monitoring.observer.reach;
+    if away.is_empty() || !away.iter().all(|peer| reach.is_down(peer.id)) {
+        return None;
+    }
+    let names = Vec::from_iter(away.iter().map(|peer| node.members.name(peer.id))).join(", ");
+    let who = if node.replica.horizon().is_behind() { "this node" } else { "another member" };
+    let text = format!(
+        "database 1 refuses requests here: {who} has missed a removal of tombstones, and can catch up only \
+         from a member that is down; start {names}. Remove members that are gone for good, though deleted keys \
+         of databases 1 and 2 may then be back: quorate members remove ID --dead"
+    );
+    Some((Kind::CatchUpBlocked, text))
+}
