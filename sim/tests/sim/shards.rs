@@ -195,6 +195,16 @@ fn a_leader_leaves_the_other_members_their_share_of_the_disk() {
 }
 
 #[test]
+fn a_forgotten_shard_compares_its_slots_also_after_a_power_loss() {
+    assert_eq!(failure(include_str!("forgotten_after_a_power_loss.json")), None);
+}
+
+#[test]
+fn a_removed_shard_routes_by_what_the_remaining_ones_report() {
+    assert_eq!(failure(include_str!("hints_of_a_removed_shard.json")), None);
+}
+
+#[test]
 fn a_seed_with_shards_gives_one_hash() {
     let report = run_twice(&Case::draw_shards(10, None), Simulator::Event);
     assert_eq!(report.failure, None);

@@ -110,6 +110,12 @@ impl TargetAssignment {
         self.shards.get(self.place_of(id)?)
     }
 
+    /// Whether a shard was listed once, and no longer is. Any other shard that is not listed may be added later.
+    #[must_use]
+    pub fn has_removed(&self, id: ShardId) -> bool {
+        id < self.next_id() && self.get(id).is_none()
+    }
+
     pub fn get_mut(&mut self, id: ShardId) -> Option<&mut Shard> {
         self.place_of(id).map(|at| &mut self.shards[at])
     }

@@ -51,7 +51,9 @@ impl Rollback {
     }
 }
 
-/// Returns the shard state that a leader logs to tell its members that their log was rolled back.
+/// Returns the shard state that a leader logs to tell its members that their log was rolled back. Its versions jump
+/// three times as far as in a disaster recovery start. Otherwise it could pass for a state from just before the last
+/// such start, and so for [`Certainty::Synced`].
 pub fn unverified(shard_state: ShardState) -> ShardState {
-    ShardState { lift: shard_state.lift.saturating_add(TERMS_SKIPPED), ..shard_state }
+    ShardState { lift: shard_state.lift.saturating_add(3 * TERMS_SKIPPED), ..shard_state }
 }

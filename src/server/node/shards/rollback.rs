@@ -77,21 +77,13 @@ impl Shards {
             let mut own = known.runs().filter(|(_, owner)| owner.shard == shard);
             own.any(|(run, owner)| reported.within(&run).any(|(_, of)| of.epoch < owner.epoch))
         };
-        // Rebuild the ownership hints. The shard may assign those epochs again, and hints that are in no log would win
-        // over them.
+        // The shard may assign those epochs again, and hints that are in no log would win over them. So would those in
+        // the log of a removed shard, which no other shard hears.
         if is_ahead(&self.owners, &reported.owners)
             || is_ahead(&self.level_owners, &reported.levels.owners)
+            || self.is_removed(self.me())
         {
-            let first = Owners::first(self.owners.slots());
-            (self.owners, self.level_owners) = (first.clone(), first);
-            let reported = self
-                .shard_links
-                .values()
-                .filter_map(|shard_link| Some(&shard_link.holding.as_ref()?.1));
-            for holding in reported.chain(self.shard_state.as_ref().map(|own| &own.holding)) {
-                self.owners.merge(&holding.owners);
-                self.level_owners.merge(&holding.levels.owners);
-            }
+            self.rebuild_hints();
         }
         // Two shards with different assignments would move slots back and forth.
         if has_old_assignment
@@ -99,6 +91,25 @@ impl Shards {
         {
             self.remind(now, shard);
         }
+    }
+
+    pub(super) fn is_removed(&self, shard: ShardId) -> bool {
+        self.assignment.as_ref().is_some_and(|assignment| assignment.has_removed(shard))
+    }
+
+    /// Replaces the ownership hints with what the shards have logged. A removed shard believes only the remaining ones.
+    fn rebuild_hints(&mut self) {
+        let mut owners = Owners::first(self.owners.slots());
+        let mut level_owners = owners.clone();
+        let reported =
+            self.shard_links.iter().filter_map(|(id, link)| Some((*id, &link.holding.as_ref()?.1)));
+        let own = self.shard_state.as_ref().map(|own| (own.me, &own.holding));
+        let counts = |shard| !self.is_removed(self.me()) || !self.is_removed(shard);
+        for (_, holding) in reported.chain(own).filter(|(shard, _)| counts(*shard)) {
+            owners.merge(&holding.owners);
+            level_owners.merge(&holding.levels.owners);
+        }
+        (self.owners, self.level_owners) = (owners, level_owners);
     }
 }
 

@@ -80,8 +80,8 @@ impl Comparison<'_> {
         for group in DatabaseGroup::BOTH {
             for (slots, epoch, later) in self.overtaken(group) {
                 group.set(&mut next.holding, &slots, later);
-                let is_silent =
-                    !self.is_removed(later.shard) && !self.reported.contains_key(&later.shard);
+                let is_silent = !self.assignment.has_removed(later.shard)
+                    && !self.reported.contains_key(&later.shard);
                 if later.shard == next.me || is_silent || planted(Mutant::DropsUnclaimed) {
                     continue;
                 }
@@ -103,7 +103,7 @@ impl Comparison<'_> {
             for (run, last) in self.known[group as usize].runs() {
                 let (slots, owner) = match last.shard {
                     shard if shard == *me => (SlotSet::of(run), last),
-                    shard if self.is_complete && self.is_removed(shard) => {
+                    shard if self.is_complete && self.assignment.has_removed(shard) => {
                         let share = self.assignment.targets.slots_of(*me);
                         (share.among(&SlotSet::of(run)), after(last, *me))
                     }
@@ -127,16 +127,13 @@ impl Comparison<'_> {
         next
     }
 
-    /// A shard that the assignment does not list may also have been added later.
-    fn is_removed(&self, shard: ShardId) -> bool {
-        shard < self.assignment.next_id() && self.assignment.get(shard).is_none()
-    }
-
     /// Returns a release whose receiver has been removed. It was complete before that (S3), but this log lacks its end.
     fn forgotten_release(&self) -> Option<&Release> {
         let ShardState { me, holding, .. } = self.shard_state;
         let released = holding.released.as_ref();
-        released.filter(|release| self.is_removed(release.to.shard) && !self.is_removed(*me))
+        released.filter(|release| {
+            self.assignment.has_removed(release.to.shard) && !self.assignment.has_removed(*me)
+        })
     }
 
     /// Returns the parts of `slots` for which another shard waits in a move that this log lacks. They get the ownership
@@ -165,7 +162,9 @@ impl Comparison<'_> {
     ) -> impl Iterator<Item = Slots> {
         let reported = self.reported.values().flat_map(move |it| group.of(it).within(slots));
         reported
-            .filter(move |(_, of)| of.epoch == own.epoch && *of != own && self.is_removed(of.shard))
+            .filter(move |(_, of)| {
+                of.epoch == own.epoch && *of != own && self.assignment.has_removed(of.shard)
+            })
             .map(|(slots, _)| slots)
     }
 

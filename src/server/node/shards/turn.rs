@@ -177,9 +177,11 @@ impl Shards {
             && self.shard_state.as_ref().is_none_or(|known| !Arc::ptr_eq(known, shard_state))
         {
             self.shard_state = Some(Arc::clone(shard_state));
-            self.owners.merge(&shard_state.holding.owners);
-            self.level_owners.merge(&shard_state.holding.levels.owners);
             self.on_assignment(now, &shard_state.assignment);
+            if !self.is_removed(shard_state.me) {
+                self.owners.merge(&shard_state.holding.owners);
+                self.level_owners.merge(&shard_state.holding.levels.owners);
+            }
             self.router.retry_stalled();
             (self.is_dirty, self.needs_update, self.review.is_due) = (true, true, true);
         }
