@@ -107,6 +107,19 @@ fn an_index_follows_undo_expiry_swaps_and_flushes() {
 }
 
 #[test]
+fn an_index_follows_its_own_clock_through_expiries_that_the_leader_has_not_logged() {
+    let mut stage = Stage::new(1, 3);
+    let follower = stage.followers(0)[0];
+    fill(&mut stage, 3);
+    let expiries = "HEXPIRE d1 5 FIELDS 1 t;HEXPIRE d1 10 FIELDS 1 n;EXPIRE d2 5";
+    assert_eq!(stage.ask(follower, &format!("{CREATE};{expiries}")), "+OK :1 :1 :1");
+    for (ahead_ms, count) in [(6000, ":2"), (11_000, ":1"), (0, ":3")] {
+        stage.cluster.set_clock(follower, ahead_ms);
+        assert_eq!(stage.ask(follower, "FT.SEARCH i '@n:[0 9]' LIMIT 0 0"), count);
+    }
+}
+
+#[test]
 fn an_index_counts_toward_the_memory_limit() {
     let mut stage = Stage::new(1, 1);
     fill(&mut stage, 3000);

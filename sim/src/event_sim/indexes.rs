@@ -92,12 +92,13 @@ fn lift_limits(world: &mut World<'_>) -> Result<(), Failure> {
     let until_us = world.net.now_us + world.case.settle_ms() * 1000;
     let is_unready = |index: &LocalIndex| index.is_behind() || index.has_failed();
     loop {
-        let unready = members(world)
-            .into_iter()
-            .find(|(_, node)| node.tables().indexes().all.iter().any(is_unready));
-        let Some(id) = unready.map(|(id, _)| id) else { return Ok(()) };
+        let unready = members(world).into_iter().find_map(|(id, node)| {
+            Some((id, node.tables().indexes().all.iter().find(|index| is_unready(index))?))
+        });
+        let Some((id, index)) = unready else { return Ok(()) };
         if world.net.now_us > until_us {
-            let detail = format!("n{id} does not build its indexes, although it has room");
+            let state = &index.state;
+            let detail = format!("n{id} does not build an index, although it has room: {state:?}");
             return Err(Failure::new(Kind::Liveness, ORACLE, &detail));
         }
         world.advance(LOOK_MS)?;

@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use crate::command::types::{hashes, json::with_document};
 use base::record::Record;
 use search::{Definition, Document, HashFields};
-use store::strong::{Collection, Kind, StrongDb, Tables};
+use store::strong::{Collection, Kind, StrongDb, Tables, deadline_of};
 
 pub(super) fn kind_of(definition: &Definition) -> Kind {
     if definition.is_on_json() { Kind::Json } else { Kind::Hash }
@@ -19,19 +19,39 @@ pub(super) fn read(
     wall_ms: u64,
     visit: &mut dyn FnMut(Document<'_>),
 ) {
-    let Some(mut collection) = tables.whole(StrongDb::FIRST, record).collection else { return };
+    let Some(collection) = tables.whole(StrongDb::FIRST, record).collection else { return };
     if collection.head.kind != kind || record.visible(wall_ms).is_none() {
         return;
     }
     if kind == Kind::Json {
         return with_document(collection, |root| visit(Document::Json(root)));
     }
-    if collection.head.deadline.is_some_and(|deadline| deadline.get() <= wall_ms) {
-        collection.head.deadline = NonZeroU64::new(wall_ms + 1);
+    let hash = without_expired_fields(collection, wall_ms);
+    if !hashes::is_empty(hash) {
+        visit(Document::Hash(&Hash(hash)));
     }
-    if !hashes::is_empty(collection) {
-        visit(Document::Hash(&Hash(collection)));
+}
+
+/// Returns the first time after `wall_ms` at which a key or one of its fields may expire.
+pub(super) fn next_expiry(tables: &Tables, record: Record<'_>, wall_ms: u64) -> Option<u64> {
+    record.visible(wall_ms)?;
+    let of_fields = match deadline_of(&record) {
+        // The leader has not logged the next deadline yet.
+        Some(deadline) if deadline <= wall_ms => {
+            let hash = tables.whole(StrongDb::FIRST, record).collection?;
+            let fields = hashes::fields(without_expired_fields(hash, wall_ms));
+            fields.filter_map(|field| field.expires_at_ms).min()
+        }
+        deadline => deadline,
+    };
+    record.expires_at_ms.into_iter().chain(of_fields).min()
+}
+
+fn without_expired_fields(mut hash: Collection<'_>, wall_ms: u64) -> Collection<'_> {
+    if hash.head.deadline.is_some_and(|deadline| deadline.get() <= wall_ms) {
+        hash.head.deadline = NonZeroU64::new(wall_ms + 1);
     }
+    hash
 }
 
 struct Hash<'a>(Collection<'a>);

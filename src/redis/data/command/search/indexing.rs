@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::documents::{kind_of, read};
+use super::documents::{kind_of, next_expiry, read};
 use base::{
     probe::{Mutant, planted},
     time::{Earliest, Instant, Now},
@@ -303,14 +303,16 @@ impl Key<'_> {
     ) -> Progress {
         let Self { key, wall_ms, is_resumed } = self;
         let (record, kind) = (tables.get(StrongDb::FIRST, key), kind_of(index.definition()));
-        let due_ms =
+        let expiry =
             record.and_then(|it| it.expires_at_ms.into_iter().chain(deadline_of(&it)).min());
-        if due_ms.is_some_and(|due| due <= wall_ms) {
+        if expiry.is_some_and(|expiry| expiry <= wall_ms) {
             index.expired.insert(Arc::clone(key));
         } else {
             index.expired.remove(key);
         }
-        let update = Update { key, document: None, due_ms: due_ms.map(|due| due.max(wall_ms + 1)) };
+        // A key that has expired is not due again, or it would take the time of all turns until a leader deletes it.
+        let due_ms = record.and_then(|record| next_expiry(tables, record, wall_ms));
+        let update = Update { key, document: None, due_ms };
         let mut progress = None;
         if let Some(record) = record {
             read(tables, record, kind, wall_ms, &mut |document| {
