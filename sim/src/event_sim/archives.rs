@@ -175,9 +175,10 @@ impl Archives {
         if thread.stall.is_some_and(|(until_ms, _)| now_ms < until_ms) {
             return;
         }
-        let view = thread.stall.take().map_or(thread.view, |(_, view)| view);
         let disk = &mut DiskView { disk, has_history: self.has_history };
         for _ in 0..self.chance.pick(&[1, 4, STEPS_MAX]) {
+            // As in the real thread, each step takes the view anew. Only the step that has stalled has an old one.
+            let view = thread.stall.take().map_or(thread.view, |(_, view)| view);
             let status = thread.uploader.step(now, &view, false, disk, &mut self.store);
             thread.wants_checkpoint = status.wants_checkpoint;
             if !status.has_more {
