@@ -3,11 +3,13 @@
 use base::probe::{Hook, Mutant};
 use sim::{
     case::{Case, Fault, FaultKind, When},
-    oracle::Failure,
     runner::{Simulator, run_case},
 };
 
-use crate::status::{counting_case, oracle_with};
+use crate::{
+    regressions::failure,
+    status::{counting_case, oracle_with},
+};
 
 /// Node 2 misses some increments, and then the logs of the others are damaged.
 fn damaged_logs(seed: u64, is_fatal: bool) -> Case {
@@ -54,23 +56,14 @@ fn the_oracles_find_a_merge_that_loses_entries() {
     }
 }
 
-fn failure(json: &str) -> Option<Failure> {
-    run_case(&Case::from_json(json).expect("a case"), Simulator::Event, false).failure
-}
-
 /// The node had stopped gracefully, so its disk records how long the log was.
 #[test]
 fn a_node_repairs_a_cut_log_whose_length_its_machine_has_forgotten() {
-    assert_eq!(failure(include_str!("cut_log_after_a_stop.json")), None);
-    assert_eq!(failure(include_str!("snapshot_of_a_cut_log.json")), None);
+    assert_eq!(failure(include_str!("regressions/cut_log_after_a_stop.json")), None);
+    assert_eq!(failure(include_str!("regressions/snapshot_of_a_cut_log.json")), None);
 }
 
 #[test]
 fn a_flipped_bit_is_repaired_before_a_member_votes_with_an_older_disk() {
-    assert_eq!(failure(include_str!("damage_before_an_older_disk.json")), None);
-}
-
-#[test]
-fn an_upgraded_cluster_reports_that_it_cannot_archive_until_its_lost_member_is_removed() {
-    assert_eq!(failure(include_str!("upgraded_without_a_member.json")), None);
+    assert_eq!(failure(include_str!("regressions/damage_before_an_older_disk.json")), None);
 }

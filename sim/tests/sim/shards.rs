@@ -4,13 +4,10 @@ use base::probe::{Mutant, plant};
 use sim::{
     case::Case,
     event_sim::shards::Idle,
-    oracle::Failure,
-    runner::{Simulator, run_case, run_twice},
+    runner::{Simulator, run_twice},
 };
 
-fn failure(json: &str) -> Option<Failure> {
-    run_case(&Case::from_json(json).expect("a case"), Simulator::Event, false).failure
-}
+use crate::regressions::failure;
 
 /// The leader gets STRONGDATABASES while the entry that removes the last other shards is uncommitted.
 #[test]
@@ -171,37 +168,37 @@ fn a_shard_on_older_disks_ends_a_move_from_a_removed_one() {
 
 #[test]
 fn a_full_shard_refuses_a_write_that_was_admitted_before_the_last_other_shard_left() {
-    assert_eq!(failure(include_str!("full_after_the_last_removal.json")), None);
+    assert_eq!(failure(include_str!("regressions/full_after_the_last_removal.json")), None);
 }
 
 #[test]
 fn shards_settle_after_the_first_has_used_a_plan_number_twice() {
-    assert_eq!(failure(include_str!("one_plan_number_twice.json")), None);
+    assert_eq!(failure(include_str!("regressions/one_plan_number_twice.json")), None);
 }
 
 #[test]
 fn a_slot_that_older_disks_give_to_a_removed_shard_stays_with_its_owner() {
-    assert_eq!(failure(include_str!("slot_given_to_a_removed_shard.json")), None);
+    assert_eq!(failure(include_str!("regressions/slot_given_to_a_removed_shard.json")), None);
 }
 
 #[test]
 fn a_first_shard_on_older_disks_may_apply_an_acl_file_again() {
-    assert_eq!(failure(include_str!("acl_file_after_older_disks.json")), None);
+    assert_eq!(failure(include_str!("regressions/acl_file_after_older_disks.json")), None);
 }
 
 #[test]
 fn a_leader_leaves_the_other_members_their_share_of_the_disk() {
-    assert_eq!(failure(include_str!("strong_and_leaderless_share_a_disk.json")), None);
+    assert_eq!(failure(include_str!("regressions/strong_and_leaderless_share_a_disk.json")), None);
 }
 
 #[test]
 fn a_forgotten_shard_compares_its_slots_also_after_a_power_loss() {
-    assert_eq!(failure(include_str!("forgotten_after_a_power_loss.json")), None);
+    assert_eq!(failure(include_str!("regressions/forgotten_after_a_power_loss.json")), None);
 }
 
 #[test]
 fn a_removed_shard_routes_by_what_the_remaining_ones_report() {
-    assert_eq!(failure(include_str!("hints_of_a_removed_shard.json")), None);
+    assert_eq!(failure(include_str!("regressions/hints_of_a_removed_shard.json")), None);
 }
 
 #[test]

@@ -3,9 +3,10 @@
 use base::probe::{Hook, Mutant, plant};
 use sim::{
     case::{Case, Fault, FaultKind, Op, Step, When},
-    oracle::Failure,
     runner::{Simulator, run_case},
 };
+
+use crate::regressions::failure;
 
 /// Returns a case without faults, in which a client of one of three nodes increments a key at these times.
 pub(crate) fn counting_case(span_ms: u64, times_ms: impl IntoIterator<Item = u64>) -> Case {
@@ -28,10 +29,6 @@ pub(crate) fn oracle_with(case: &Case, bug: Option<Mutant>) -> Option<&'static s
     failure.map(|failure| failure.oracle)
 }
 
-fn failure(json: &str) -> Option<Failure> {
-    run_case(&Case::from_json(json).expect("a case"), Simulator::Event, false).failure
-}
-
 #[test]
 fn a_node_that_refuses_for_ten_seconds_must_name_a_problem() {
     let mut case = counting_case(20_000, (2000..20_000).step_by(1000));
@@ -45,11 +42,11 @@ fn a_node_that_refuses_for_ten_seconds_must_name_a_problem() {
 /// The stalled batch has a new bound on the follower's versions, so most of its frames wait for that batch.
 #[test]
 fn a_leader_learns_of_a_stalled_disk_that_holds_back_the_frames_of_its_follower() {
-    assert_eq!(failure(include_str!("stall_behind_held_frames.json")), None);
+    assert_eq!(failure(include_str!("regressions/stall_behind_held_frames.json")), None);
 }
 
 /// Node 2 learns of a horizon that only node 0 has, and node 0 stops for good before node 2 has caught up.
-const LOST_HORIZON: &str = include_str!("horizon_of_a_lost_member.json");
+const LOST_HORIZON: &str = include_str!("regressions/horizon_of_a_lost_member.json");
 
 #[test]
 fn database_1_may_wait_for_the_only_holder_of_a_horizon_if_the_status_says_so() {

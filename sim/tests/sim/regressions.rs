@@ -1,0 +1,26 @@
+//! Cases in `regressions` that have failed before, and belong to no other module.
+
+use sim::{
+    case::Case,
+    oracle::Failure,
+    runner::{Simulator, run_case},
+};
+
+pub(crate) fn failure(json: &str) -> Option<Failure> {
+    run_case(&Case::from_json(json).expect("a case"), Simulator::Event, false).failure
+}
+
+#[test]
+fn expired_keys_that_no_leader_deletes_leave_time_to_build_an_index() {
+    assert_eq!(failure(include_str!("regressions/index_beside_expired_keys.json")), None);
+}
+
+#[test]
+fn a_deposed_leader_whose_uploader_has_stalled_begins_no_run() {
+    assert_eq!(failure(include_str!("regressions/stalled_uploader.json")), None);
+}
+
+#[test]
+fn an_upgraded_cluster_reports_that_it_cannot_archive_until_its_lost_member_is_removed() {
+    assert_eq!(failure(include_str!("regressions/upgraded_without_a_member.json")), None);
+}
