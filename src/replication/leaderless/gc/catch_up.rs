@@ -9,7 +9,7 @@
 //! A removed value may be a write that no other member ever had, so it is [saved](super::unmerged).
 
 use super::state::GarbageCollector;
-use crate::{Quorum, Replica, Requester, Stream, replica::horizon::Step, stream::repair::Dead};
+use crate::{Quorum, Replica, Requester, replica::horizon::Step, stream::repair::Dead};
 use base::{
     members::{Intent, Votes},
     probe::{Hook, Mutant, planted, reached},
@@ -18,25 +18,6 @@ use base::{
 };
 use log::GroupCommit;
 use net::wire::Frame;
-
-impl Replica {
-    /// Whether this node is behind a horizon that no peer reports.
-    fn lacks_source(&self) -> bool {
-        let is_unreported = |awaited| self.streams().all(|stream| stream.horizon.hlc() < awaited);
-        self.horizon.awaited().is_some_and(is_unreported)
-    }
-
-    /// Whether database 1 is paused on this node because a member can't catch up. That is this node, or a peer that it
-    /// needs for the round which overrides a contested one.
-    pub fn is_catch_up_blocked(&self) -> bool {
-        let is_behind = |peer: &Stream| self.streams.is_live(peer.id) && peer.horizon.is_behind();
-        if self.horizon.is_behind() {
-            self.lacks_source()
-        } else {
-            self.horizon.is_contested() && self.streams().any(is_behind)
-        }
-    }
-}
 
 impl GarbageCollector {
     /// Raises and logs the horizon, starts a sweep, and notifies all peers. Up to `hlc`, this node must hold exactly

@@ -83,6 +83,23 @@ impl Replica {
         })
     }
 
+    /// Whether this node is behind a horizon that no peer reports.
+    pub(crate) fn lacks_source(&self) -> bool {
+        let is_unreported = |awaited| self.streams().all(|stream| stream.horizon.hlc() < awaited);
+        self.horizon.awaited().is_some_and(is_unreported)
+    }
+
+    /// Whether database 1 is paused on this node because a member can't catch up. That is this node, or a peer that it
+    /// needs for the round which overrides a contested one.
+    pub fn is_catch_up_blocked(&self) -> bool {
+        let is_behind = |peer: &Stream| self.streams.is_live(peer.id) && peer.horizon.is_behind();
+        if self.horizon.is_behind() {
+            self.lacks_source()
+        } else {
+            self.horizon.is_contested() && self.streams().any(is_behind)
+        }
+    }
+
     /// Sends this node's horizon to all peers.
     pub(crate) fn announce_horizon(&mut self) {
         let frame = self.with_horizon_frame(|horizon| {

@@ -2,8 +2,8 @@
 
 use crate::{Node, monitoring::problems::Kind};
 
-/// Describes the problem if this node has paused database 1 until a member that is down returns or is removed. A missing
-/// majority is reported as a different problem.
+/// Describes the problem if this node has paused database 1 until a member that is down returns or is removed. A
+/// missing majority is reported as a different problem.
 pub(super) fn blocked_problem(node: &Node) -> Option<(Kind, String)> {
     if !node.replica.is_catch_up_blocked() || !node.peers.have_quorum() {
         return None;

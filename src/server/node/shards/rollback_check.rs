@@ -152,8 +152,8 @@ impl Comparison<'_> {
         })
     }
 
-    /// Returns the parts of `slots` that a rolled-back shard has given to a removed one, under the ownership number that
-    /// they have here. No node listens to a removed shard, so only a higher number can correct that.
+    /// Returns the parts of `slots` that a rolled-back shard has given to a removed one, under the ownership number
+    /// that they have here. No node listens to a removed shard, so only a higher number can correct that.
     fn given_to_removed(
         &self,
         group: DatabaseGroup,
