@@ -56,17 +56,20 @@ fn a_user_who_exceeds_its_key_patterns_is_found() {
 fn bugs_in_the_states_of_an_index_are_found() {
     let options =
         Options { without: Features::of(Feature::ALL), ..Options::with(&[Feature::Search]) };
-    for (mutant, oracle) in [
-        (Mutant::FailedIndexStays, "indexes"),
-        (Mutant::IndexIgnoresLimit, "indexes"),
-        (Mutant::SearchesLaggingIndex, "search"),
-    ] {
+    for mutant in [Mutant::FailedIndexStays, Mutant::IndexIgnoresLimit] {
         let case = (0..100)
             .map(|seed| Case::draw_with(seed, options))
-            .find(|case| failing_oracle(case, Some(mutant)) == Some(oracle))
+            .find(|case| failing_oracle(case, Some(mutant)) == Some("indexes"))
             .unwrap_or_else(|| panic!("{mutant:?} is not found"));
         assert_eq!(failing_oracle(&case, None), None);
     }
+}
+
+#[test]
+fn a_search_of_an_index_that_lags_is_found() {
+    let case = Case::from_json(include_str!("regressions/lagging_index.json")).expect("a case");
+    assert_eq!(failing_oracle(&case, Some(Mutant::SearchesLaggingIndex)), Some("search"));
+    assert_eq!(failing_oracle(&case, None), None);
 }
 
 #[test]
