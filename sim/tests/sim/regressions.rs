@@ -24,3 +24,8 @@ fn a_deposed_leader_whose_uploader_has_stalled_begins_no_run() {
 fn an_upgraded_cluster_reports_that_it_cannot_archive_until_its_lost_member_is_removed() {
     assert_eq!(failure(include_str!("regressions/upgraded_without_a_member.json")), None);
 }
+
+#[test]
+fn a_node_that_catches_up_takes_no_deleted_value_from_the_stream_of_its_source() {
+    assert_eq!(failure(include_str!("regressions/deleted_value_in_a_stream.json")), None);
+}

@@ -383,11 +383,18 @@ impl Replica {
         encoded: &[u8],
     ) -> Result<(), Refused> {
         if self.horizon.is_behind()
-            && let Ok(Record { db: Db::QUORUM, key, version, .. }) = Record::decode(encoded)
-            && self.horizon.takes(Db::QUORUM, version, from) == Some(Taken::Never)
-            && self.is_newer(Db::QUORUM, key, version)
+            && let Ok(Record { db, key, version, .. }) = Record::decode(encoded)
         {
-            return Err(Refused::Contests);
+            match (db, self.horizon.takes(db, version, from)) {
+                (Db::QUORUM, Some(Taken::Never)) if self.is_newer(db, key, version) => {
+                    return Err(Refused::Contests);
+                }
+                // The source may have deleted the key since. If it has not, its repair pass brings the record.
+                (Db::EVENTUAL, Some(Taken::FromSource)) if self.store.get(db, key).is_none() => {
+                    return self.witness(now, version);
+                }
+                _ => {}
+            }
         }
         self.merge(now, log, from, encoded)
     }
