@@ -223,29 +223,12 @@ impl Run<'_> {
             (Some(OlderDisks::OfMember), _)
                 if !world.case.config.disks.everysec && !world.case.config.has_old_nodes() =>
             {
-                self.repair_disks()?;
-                older_disks::diverge(&mut self.world, self.setup)?;
+                older_disks::repair_disks(world, &self.open)?;
+                older_disks::diverge(world, self.setup)?;
             }
             _ => return Ok(()),
         }
         self.rolled_back = case;
-        Ok(())
-    }
-
-    /// Has the nodes find and repair the damage on their disks. A member that finds it later, while another is kept
-    /// down, can't know what those two had acknowledged, and rightly waits.
-    fn repair_disks(&mut self) -> Result<(), Failure> {
-        for node in self.open.clone() {
-            let drive = &mut self.world.hosts[node].drive;
-            drive.medium.misdirect(None);
-            if drive.is_harmed() {
-                self.world.restart_if_damaged(node);
-                self.wait_for("service", |run| {
-                    (!run.world.is_intact(node))
-                        .then(|| format!("n{node} does not repair its disk"))
-                })?;
-            }
-        }
         Ok(())
     }
 

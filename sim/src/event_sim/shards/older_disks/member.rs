@@ -19,6 +19,31 @@ const WRITES_MAX: u64 = 8;
 /// The time within which a member has stored that its last entry is committed.
 const COMMIT_STORED: u64 = 1200 * MS;
 
+/// Has these nodes find and repair the damage on their disks. A member that finds it later, while another is kept down,
+/// can't know what those two had acknowledged, and rightly waits.
+pub(in crate::event_sim::shards) fn repair_disks(
+    world: &mut World<'_>,
+    nodes: &[usize],
+) -> Result<(), Failure> {
+    for &node in nodes {
+        let drive = &mut world.hosts[node].drive;
+        drive.medium.misdirect(None);
+        if !drive.is_harmed() {
+            continue;
+        }
+        world.restart_if_damaged(node);
+        let end = world.now_us() + TIMEOUT;
+        while !world.is_intact(node) {
+            if world.now_us() >= end {
+                let detail = format!("n{node} does not repair its disk");
+                return Err(Failure::new(Kind::Liveness, "service", &detail));
+            }
+            run_for(world, POLL_INTERVAL)?;
+        }
+    }
+    Ok(())
+}
+
 pub(in crate::event_sim::shards) fn diverge(
     world: &mut World<'_>,
     setup: &Setup,

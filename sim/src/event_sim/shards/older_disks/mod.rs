@@ -18,7 +18,7 @@ use crate::{
     event_sim::{World, net::Event},
     oracle::{Failure, Kind},
 };
-pub(super) use member::diverge;
+pub(super) use member::{diverge, repair_disks};
 pub(super) use shard::Copies;
 
 /// Timeout of each stage.
