@@ -76,7 +76,7 @@ impl Checker {
     }
 
     /// Returns the length of the prefix of the committed entries that a member has, in its log or in its snapshot.
-    fn prefix_in(&self, raft: &Raft) -> usize {
+    pub(crate) fn prefix_in(&self, raft: &Raft) -> usize {
         let has = |index, entry| {
             raft.entry(index).map_or_else(|| index <= raft.commit(), |own| own == entry)
         };

@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use crate::checker::{Checked, Checker, require};
 use base::{
-    members::Configuration,
+    members::{Configuration, Votes},
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
@@ -32,6 +32,8 @@ pub(crate) struct Host {
     pub(crate) late_clock: Option<Clock>,
     /// The lease that the member asks for when it leads.
     pub(crate) lease: Millis,
+    /// Whether the member grants leases to its followers, and asks its leaders for one.
+    pub(crate) has_follower_leases: bool,
     pub(crate) is_up: bool,
     pub(crate) disk: Vec<Record>,
     /// Number of records at the front of `disk` that are synced, and so survive a power failure.
@@ -89,6 +91,7 @@ impl Host {
             clock: Clock::default(),
             late_clock: None,
             lease: Millis(0),
+            has_follower_leases: false,
             is_up: false,
             disk: Vec::new(),
             synced: 0,
@@ -103,7 +106,7 @@ impl Host {
 
     /// Simulates a crash: discards the state in memory, and restores the member from its disk.
     pub(crate) fn crash(&mut self, configuration: &Configuration, config: Config) -> Checked {
-        let Self { synced, incarnation, lease, .. } = *self;
+        let Self { synced, incarnation, lease, has_follower_leases, .. } = *self;
         let (disk, clock) = (std::mem::take(&mut self.disk), self.late_clock.unwrap_or(self.clock));
         *self = Self {
             disk,
@@ -111,6 +114,7 @@ impl Host {
             incarnation,
             clock,
             lease,
+            has_follower_leases,
             ..Self::new(self.id, configuration, config)
         };
         for record in &self.disk {
@@ -228,9 +232,15 @@ impl Host {
         checker: &mut Checker,
         rng: &mut Rng,
     ) -> Result<Vec<(NodeId, Packet)>, String> {
-        self.begin_reads();
         self.raft.set_lease(self.lease);
+        self.raft.set_lease_partners(Votes::of_bits(if self.has_follower_leases {
+            u64::MAX
+        } else {
+            0
+        }));
         self.late_clock.into_iter().for_each(|clock| self.raft.on_inputs_received(clock.0));
+        self.read_under_lease(checker)?;
+        self.begin_reads();
         self.raft.end_turn(self.clock.0, rng);
         if self.raft.leads().is_some() {
             checker.on_leading((self.id, self.incarnation), &self.raft)?;
@@ -271,6 +281,19 @@ impl Host {
             self.writing =
                 Some(vec![Record::Snapshot(snapshot), Record::Promise(self.raft.promise())]);
         }
+    }
+
+    /// Answers the new reads at once if the member holds a lease as a follower. The application would check that no
+    /// unapplied entry affects them, so the result is as good as the whole log.
+    fn read_under_lease(&mut self, checker: &Checker) -> Checked {
+        let is_new = |read: &Read| matches!(read.state, ReadState::New);
+        let has_new = self.has_follower_leases && self.reads.iter().any(is_new);
+        if !(has_new && self.raft.use_follower_lease(self.clock.0)) {
+            return Ok(());
+        }
+        let shown = Index(checker.prefix_in(&self.raft) as u64);
+        let mut answered = self.reads.extract_if(.., |read| is_new(read));
+        require(answered.all(|read| shown >= read.index_min), "a read misses a committed entry")
     }
 
     fn begin_reads(&mut self) {

@@ -12,7 +12,7 @@ use crate::{
     world::{CONFIG, World},
 };
 use base::{
-    members::Configuration,
+    members::{Configuration, Votes},
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
@@ -36,8 +36,10 @@ pub fn run(seed: u64) -> Checked {
     let (mut restarted, mut misread) =
         (Raft::new(NodeId(0), configuration, config), Raft::new(NodeId(0), configuration, config));
     raft.set_lease(Millis(pick(rng, &[0, 500])));
+    raft.set_lease_partners(Votes::of_bits(rng.bits()));
     for turn in 0..TURNS {
         let now = Instant::ZERO + Millis(40 * turn);
+        raft.use_follower_lease(now);
         let mut bytes = Vec::new();
         message(raft, rng).encode(&mut bytes);
         if let Some(message) = Message::decode(damaged(&mut bytes, rng)) {
@@ -85,7 +87,7 @@ fn message(raft: &Raft, rng: &mut Rng) -> Message {
     );
     let (number, round) = (rng.below(3), Round(rng.below(2)));
     let until = Instant::from_micros(pick(rng, &[0, 1_000_000, u64::MAX]));
-    let body = match rng.below(13) {
+    let body = match rng.below(17) {
         0 | 1 => Body::Ack(Ack {
             durable: index(rng),
             rejected: flag(rng).then(|| (index(rng), index(rng))),
@@ -115,6 +117,12 @@ fn message(raft: &Raft, rng: &mut Rng) -> Message {
         9 => Body::Promised { until },
         10 => Body::Release { incarnation: 1, until },
         11 => Body::Durable { index: index(rng) },
+        12 => Body::WantGrant { asked: until },
+        13 => {
+            Body::Granted { incarnation: 1, asked: until, duration: Millis(100), index: index(rng) }
+        }
+        14 => Body::Recall,
+        15 => Body::Returned { asked: until },
         _ => Body::Vote(Vote {
             is_pre_vote: flag(rng),
             is_granted: true,

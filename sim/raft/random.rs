@@ -40,6 +40,8 @@ pub struct Totals {
     pub disasters: u64,
     /// Reads that arrived at a leader with a lease.
     pub leased_reads: u64,
+    /// Reads that arrived at a follower with a lease.
+    pub granted_reads: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +127,8 @@ pub fn run(seed: u64, totals: &mut Totals) -> Result<(), String> {
     run_to_end(Simulation::new(seed, totals)?)
 }
 
-/// Like [`run`], with read leases. Each clock is exact, or `drift` percent fast or slow.
+/// Like [`run`], with read leases, and for an odd seed with leases for followers. Each clock is exact, or `drift`
+/// percent fast or slow.
 ///
 /// # Errors
 /// If a property is violated.
@@ -133,6 +136,7 @@ pub fn run_with_leases(seed: u64, drift: u64, totals: &mut Totals) -> Result<(),
     let mut simulation = Simulation::new(seed, totals)?;
     let Simulation { world, rates, rng, faults, .. } = &mut simulation;
     for (host, rate) in world.hosts.iter_mut().zip(rates) {
+        host.has_follower_leases = seed % 2 == 1;
         (host.lease, *rate) = (pick(rng, &LEASES), pick(rng, &[100 - drift, 100, 100 + drift]));
     }
     faults.extend([Fault::Partition, Fault::Pause, Fault::Transfer]);
@@ -257,8 +261,10 @@ impl<'a> Simulation<'a> {
                     let writes = [Event::Write, Event::Forward(next), Event::WriteInPieces];
                     let write = pick(&mut self.rng, &writes);
                     let event = pick(&mut self.rng, &[Event::Read, write]);
-                    let holds_lease = self.world.hosts[at.index()].raft.holds_lease();
-                    self.totals.leased_reads += u64::from(event == Event::Read && holds_lease);
+                    let (raft, is_read) =
+                        (&self.world.hosts[at.index()].raft, event == Event::Read);
+                    self.totals.leased_reads += u64::from(is_read && raft.holds_lease());
+                    self.totals.granted_reads += u64::from(is_read && raft.holds_follower_lease());
                     self.world.apply(at, event, &mut self.rng)?;
                 }
             }

@@ -21,6 +21,9 @@
 //! | `pinned:1000` | after those two: 1000 bytes are kept for a follower that receives a snapshot |
 //! | `disaster` | the checker allows the loss of entries that no disk has |
 //! | `lease:0=500` `rate:0=90` | member 0 asks for leases of 500 ms; its clock runs at 90% of the real rate |
+//! | `grants` `reluctant:1` | followers hold leases too; member 1 avoids leading, as if it were stopping |
+//! | `first:01` `drop:01` | only the oldest packet held on this link arrives; it is lost |
+//! | `prefer:1` | member 1 has a higher priority than the others |
 //! | `wait:100` `turn:01` | 100 ms pass on all clocks, without any turn; members 0 and 1 take a turn |
 //! | `freeze:0` `thaw:0` | member 0 reads its clock, and gets its inputs with that time until the thaw |
 //! | `busy:01` `close:01` | 0 gets a sign of life from 1; the connection from 1 to 0 closes |
@@ -155,6 +158,7 @@ impl Script {
             ("discard", []) => host.discard_state(rng),
             ("freeze", []) => host.late_clock = Some(host.clock),
             ("list", []) => host.list(&self.world.checker)?,
+            ("reluctant", []) => host.become_reluctant(),
             ("thaw", []) => host.clock = host.late_clock.take().unwrap_or(host.clock),
             ("transfer", &[to]) => drop(host.raft.transfer(host.clock.0, to)),
             _ => return Err("no such step".to_owned()),
@@ -166,7 +170,16 @@ impl Script {
         match (verb, named) {
             ("all", []) => self.cut.clear(),
             ("disaster", []) => self.world.accept_disaster(),
+            ("drop", &[from, to]) => drop(self.world.take(from, to).ok_or("no packet")?),
+            ("first", &[from, to]) => return self.deliver_first((from, to)),
             ("free", []) => self.held.clear(),
+            ("grants", []) => {
+                self.world.hosts.iter_mut().for_each(|host| host.has_follower_leases = true)
+            }
+            ("prefer", &[member]) => {
+                let hosts = self.world.hosts.iter_mut();
+                hosts.for_each(|host| host.raft.set_priorities([(member, 1)].into()));
+            }
             ("hold", &[from, to]) => drop(self.held.insert((from, to))),
             ("last", &[from, to]) => {
                 self.world.links.get_mut(&(from, to)).ok_or("no packet")?.rotate_right(1);
@@ -282,6 +295,12 @@ fn describe(packet: &Packet) -> String {
             format!("{}vote for log {}?", pre(campaign.is_pre_vote), campaign.last)
         }
         Body::Durable { index } => format!("durable up to {}", index.0),
+        Body::Granted { asked, duration, index, .. } => {
+            format!("granted {} ms from {}, after entry {}", duration.0, ms(asked), index.0)
+        }
+        Body::Recall => "recall".to_owned(),
+        Body::Returned { asked } => format!("returned up to {}", ms(asked)),
+        Body::WantGrant { asked } => format!("grant from {}?", ms(asked)),
         Body::Lease { duration, until } => {
             format!("promise {} ms, until {}?", duration.0, ms(until))
         }

@@ -34,7 +34,7 @@ const HEAD: &str = "\
 Written by `cargo run --release -p sim -- --mutants --jobs 2 --table sim/KILLS.md`. For each bug,
 seeds from 0 on are run until an oracle fails, for 60 seconds at most. Each seed is run as a drawn case and as a
 variant of a regression case, but not of the bug's own. A line with the number 52 is repeated by `--seed 52 --mutant
-NAME --without leases,members,shards`, one with `near 52` by `--seed 52 --near --mutant NAME`.
+NAME --without leases,members,priorities,shards`, one with `near 52` by `--seed 52 --near --mutant NAME`.
 Seconds are those of one core while another one was
 busy too. The other columns are the same on every machine, those with `near` as long as the regression cases do not
 change.

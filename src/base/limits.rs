@@ -278,6 +278,8 @@ pub struct Timing {
     pub drain: Millis,
     /// The duration of the read lease that this node asks for while it leads, or 0 for none: the setting `read-lease`.
     pub lease: Millis,
+    /// Whether followers hold read leases too: the setting `follower-lease`.
+    pub has_follower_leases: bool,
     /// The longest lease that any node of the cluster may ask for. The survivors of a rescue wait for this long.
     pub lease_max: Millis,
 }
@@ -296,6 +298,7 @@ impl Timing {
         progress: Millis(10_000),
         drain: Millis(5000),
         lease: Millis(0),
+        has_follower_leases: false,
         lease_max: Self::LEASE_MAX,
     };
 }

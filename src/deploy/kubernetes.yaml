@@ -133,6 +133,9 @@ spec:
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            # Empty unless Kubernetes copies the zone of the machine to its pods.
+            - name: QUORATE_AVAILABILITY_ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             - name: NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: QUORATE_PEERS

@@ -29,8 +29,9 @@ class Program:
     path: str
     # The consistency level, if it overrides that of the workload.
     level: str | None = None
-    # The value of quorate's --read-lease.
+    # The values of quorate's --read-lease and --follower-lease.
     read_lease: str | None = None
+    follower_lease: str | None = None
 
     @property
     def logs(self) -> bool:
@@ -123,6 +124,8 @@ class Server:
             words: list[object] = [port, "--data", "data", "--fsync", self.settings.fsync]
             if self.program.read_lease:
                 words += ["--read-lease", self.program.read_lease]
+            if self.program.follower_lease:
+                words += ["--follower-lease", self.program.follower_lease]
             if self.settings.sentinel:
                 words += ["--sentinel-port", self.second_ports[node]]
             if hosts:

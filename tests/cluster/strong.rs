@@ -63,6 +63,11 @@ fn clients_see_linearizable_results_with_a_read_lease() {
     check_while_nodes_fail(&["--read-lease", "500ms"]);
 }
 
+#[test]
+fn clients_see_linearizable_results_with_leases_for_followers() {
+    check_while_nodes_fail(&["--follower-lease", "500ms"]);
+}
+
 fn check_while_nodes_fail(flags: &[&str]) {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
     let seed = number("QUORATE_CRASH_SEED").unwrap_or(since.as_nanos() as u64);

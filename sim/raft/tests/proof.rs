@@ -245,6 +245,82 @@ const PLANTED_BUG_SCRIPTS: &[(Mutant, &str, &str)] = &[
         "3/3 lease:0=1000 stand:0 only:01 wait:90 turn:0 only: rescue:2 wait:470 turn:2 write:2 busy:01 read:0",
         "a read misses",
     ),
+    (
+        Mutant::GrantFromAnswer,
+        "3/3 grants lease:0=400 stand:0 read:1 hold:10 wait:90 turn:0 hold:01 pass:10 wait:330 last:01 only:02 write:0 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::GrantWithoutMargin,
+        "3/3 rate:0=110 rate:1=90 grants lease:0=400 stand:0 read:1 wait:90 turn:0 only:02 wait:300 write:0 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::GrantOutlastsLease,
+        "5/5 grants lease:0=400 stand:0 wait:90 turn:0 read:1 only:01 wait:200 turn:0 only:0234 wait:130 \
+         write:0 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::GrantBindsNoLeader,
+        "3/3 grants lease:0=400 stand:0 read:1 only:01 wait:90 turn:0 only:02 stand:2 write:2 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::PromiseNotStored,
+        "3/3 grants lease:0=400 stand:0 read:1 only:01 wait:90 turn:0 only:02 crash:0 stand:2 write:2 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::GrantOutlivesRestart,
+        "3/3 grants lease:0=400 stand:0 read:1 hold:10 wait:90 turn:0 hold:01 pass:10 reluctant:1 pass:10 \
+         crash:1 read:1 wait:90 turn:0 last:01 last:01 first:01 write:0 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::GrantIgnoresIndex,
+        "3/3 grants lease:0=400 stand:0 read:1 only:02 write:0 all hold:10 wait:90 turn:0 last:10 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::CommitsPastHolder,
+        "3/3 grants lease:0=400 stand:0 read:1 wait:90 turn:0 only:02 write:0 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::AnnouncesPastHolder,
+        "3/3 grants lease:0=400 stand:0 read:1 wait:90 turn:0 only:02 forward:02 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::LeaseByEarlyClock,
+        "3/3 grants lease:0=400 stand:0 read:1 wait:90 turn:0 only:02 freeze:1 wait:330 write:0 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::TransferIgnoresGrants,
+        "5/5 grants lease:0=400 stand:0 read:1 wait:90 turn:0 wait:90 turn:0 only:0234 transfer:02 \
+         write:2 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::CommitsDespiteRecall,
+        "3/5 grants lease:0=400 stand:0 read:1 wait:90 turn:0 hold:01 members:034 drop:01 free members:034 \
+         only:34 stand:3 write:3 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::LateGrantCounts,
+        "3/3 grants lease:0=400 stand:0 read:1 hold:10 wait:90 turn:0 hold:01 pass:10 reluctant:1 pass:10 \
+         pass:01 only:02 write:0 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::LateReturnCounts,
+        "3/3 grants lease:0=400 stand:0 read:1 wait:90 turn:0 hold:10 crash:2 write:0 wait:330 turn:0 last:10 \
+         pass:10 only:02 write:0 read:1",
+        "a read misses",
+    ),
 ];
 
 #[test]
@@ -377,6 +453,75 @@ fn seeds_with_leases_pass_while_the_clocks_keep_their_bound() {
         assert_eq!(random::run_with_leases(seed, DRIFT_MAX, &mut totals), Ok(()), "seed {seed}");
     }
     assert!(totals.leased_reads > 2000 && totals.elections > 2000, "{totals:?}");
+    assert!(totals.granted_reads > 500, "{totals:?}");
+}
+
+#[test]
+fn seeds_with_leases_find_a_commit_that_a_holder_lacks() {
+    let run = |seed| random::run_with_leases(seed, DRIFT_MAX, &mut Totals::default()).err();
+    for mutant in
+        [Mutant::CommitsPastHolder, Mutant::AnnouncesPastHolder, Mutant::GrantIgnoresIndex]
+    {
+        let failure = with(mutant, || (0..2000).find_map(run));
+        assert_eq!(failure.as_deref(), Some("a read misses a committed entry"), "{mutant:?}");
+    }
+}
+
+/// A script after which n1 holds a lease. The leader counts it up to 410 ms, and the time is 90 ms.
+const GRANTED: &str = "3/3 grants lease:0=400 stand:0 read:1 wait:90 turn:0";
+
+/// Runs [`GRANTED`] and then `steps`. Returns the transcript of the last step.
+fn after_grant(steps: &str) -> String {
+    let transcript = Script::run(&format!("{GRANTED} {steps}")).expect("no finding").transcript;
+    transcript.rsplit("\n> ").next().expect("a step").to_owned()
+}
+
+#[test]
+fn a_holder_reads_without_a_message_and_another_follower_asks() {
+    let sent = after_grant("read:1");
+    assert!(!sent.contains("->") && !sent.contains("reading"), "{sent}");
+    assert!(after_grant("read:2").contains("question 1"));
+}
+
+#[test]
+fn a_lost_holder_delays_a_write_once_by_less_than_the_lease() {
+    let leader = "n0 term 1 log 2@1 commit";
+    assert!(after_grant("only:02 write:0 wait:319 turn:0").contains(&format!("{leader} 1")));
+    assert!(after_grant("only:02 write:0 wait:320 turn:0").contains(&format!("{leader} 2")));
+    assert!(after_grant("only:02 wait:320 write:0").contains(&format!("{leader} 2")));
+}
+
+#[test]
+fn an_orderly_stop_and_a_transfer_do_not_wait_for_the_lease() {
+    assert!(after_grant("reluctant:1 only:02 write:0").contains("n0 term 1 log 2@1 commit 2"));
+    assert!(after_grant("transfer:02").contains("n2 term 2 log 2@2 commit 2 leads"));
+}
+
+#[test]
+fn a_holder_with_a_slow_disk_loses_its_lease_for_ten_times_its_duration() {
+    let beats = |count| "beat:012 ".repeat(count);
+    let slow = format!("stall:1 write:0 {}", beats(3));
+    assert!(after_grant(&slow).contains("n0 term 1 log 2@1 commit 2"));
+    assert!(!after_grant(&format!("{slow} unstall {} beat:0", beats(42))).contains("granted"));
+    assert!(after_grant(&format!("{slow} unstall {} beat:0", beats(45))).contains("granted"));
+}
+
+#[test]
+fn a_follower_without_readers_lets_its_lease_run_out() {
+    assert!(after_grant(&format!("{} beat:0", "beat:012 ".repeat(105))).contains("granted"));
+    assert!(!after_grant(&format!("{} beat:0", "beat:012 ".repeat(115))).contains("grant"));
+}
+
+#[test]
+fn the_priority_decides_who_succeeds_a_leader() {
+    for end in ["only:12 hold:12 hold:21 close:10 close:20 free", "reluctant:0"] {
+        for preferred in [1, 2] {
+            let script = Script::run(&format!("3/3 prefer:{preferred} stand:0 {end}"));
+            let transcript = script.expect("no finding").transcript;
+            let leads = format!("n{preferred} term 2 log 2@2 commit 2 leads");
+            assert!(transcript.contains(&leads), "{transcript}");
+        }
+    }
 }
 
 #[test]
@@ -468,6 +613,14 @@ const SEARCHES: &[(Setup<'_>, Mutant)] = &[
             slow: &[0, 1],
         },
         Mutant::CountsOwnMemory,
+    ),
+    (
+        Setup {
+            script: "3/3 grants lease:0=400 stand:0 read:1 hold:10 wait:90 turn:0",
+            events: &[(0, Event::Forward(NodeId(2))), (1, Event::Read), (2, Event::Read)],
+            slow: &[0, 1, 2],
+        },
+        Mutant::AnnouncesPastHolder,
     ),
 ];
 

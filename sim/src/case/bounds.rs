@@ -98,9 +98,11 @@ pub(super) struct TimingShape {
     progress: Millis,
     #[serde(with = "MillisShape")]
     drain: Millis,
-    /// Both follow from [`super::Config::leases`] when a node starts.
+    /// These three follow from [`super::Config::leases`] when a node starts.
     #[serde(skip)]
     lease: Millis,
+    #[serde(skip)]
+    has_follower_leases: bool,
     #[serde(skip)]
     lease_max: Millis,
 }

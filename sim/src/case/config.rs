@@ -70,6 +70,9 @@ pub struct Config {
     pub timing: Timing,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leases: Option<Leases>,
+    /// The `--leader-priority` of each node, which also names its zone. If empty, no node has either setting.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub priorities: Vec<i32>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_cluster_ports: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -92,6 +95,9 @@ pub struct Leases {
     /// Whether a pause begins right after the node has read its clock, so that it gets what arrives during the pause
     /// with the time before it.
     pub pauses_within_turns: bool,
+    /// Whether the durations are those of `--follower-lease`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub for_followers: bool,
 }
 
 impl Leases {

@@ -50,6 +50,7 @@ features! {
     Members => "members", 8;
     MixedVersions => "mixed-versions", 20;
     Oversized => "oversized", 15;
+    Priorities => "priorities", 10;
     PubSub => "pubsub", 30;
     Queues => "queues", 30;
     ReadOnly => "readonly", 20;

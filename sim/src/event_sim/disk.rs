@@ -12,6 +12,7 @@ use crate::{
     trace::EventKind,
 };
 use base::{members::Members, record::Db};
+use data::command::parameters::{Settings, Zone};
 use log::{
     Appender, Batch, CheckpointWriter, Chunk, Disk as _, DiskError, Entry, Extent, Home, Loss,
     Mode, OpenError, RunInfo, Seq,
@@ -486,6 +487,11 @@ impl World<'_> {
             let mut settings = *node.settings();
             settings.backlog_size = following.backlog_size;
             node.set_settings(settings);
+        }
+        if let Some(&leader_priority) = self.case.config.priorities.get(id) {
+            let zone =
+                Zone::parse(format!("zone{leader_priority}").as_bytes()).expect("a valid name");
+            node.set_settings(Settings { leader_priority, zone, ..*node.settings() });
         }
         if let Some(file) = self.acl_file(id) {
             node.set_acl_file(self.now(id), None, file);

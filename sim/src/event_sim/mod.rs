@@ -339,6 +339,7 @@ impl<'c> World<'c> {
         self.sessions.tasks.used.iter().for_each(|feature| self.features.add(feature));
         self.features.add_if(Feature::Search, self.sessions.tasks.searches.checked > 0);
         self.features.add_if(Feature::Leases, self.case.config.lease_ms() > 0);
+        self.features.add_if(Feature::Priorities, !self.case.config.priorities.is_empty());
         self.features.add_if(Feature::MixedVersions, self.case.config.has_old_nodes());
         self.features.add_if(Feature::Restore, !self.case.config.restored.is_empty());
         Report {

@@ -65,6 +65,8 @@ named! {
         HorizonRaised => "horizon_raised",
         /// A write is in doubt.
         InDoubt => "in_doubt",
+        /// A follower answered a read under its own lease.
+        LeasedRead => "leased_read",
         /// A node adopts a configuration.
         ConfigurationAdopted => "map_adopted",
         /// A node finds that a configuration is committed.

@@ -192,6 +192,30 @@ named! {
         LateReleaseCounts => "late_release_counts",
         /// L19: the survivors of a rescue elect a leader while a removed one may hold a lease.
         RescueIgnoresLeases => "rescue_ignores_leases",
+        /// L23: a follower counts its lease from the arrival of the grant.
+        GrantFromAnswer => "grant_from_answer",
+        /// L23: a follower relies on the whole duration of a grant.
+        GrantWithoutMargin => "grant_without_margin",
+        /// L23: a grant lasts longer than the leader's own lease.
+        GrantOutlastsLease => "grant_outlasts_lease",
+        /// L23: a leader that has granted a lease takes part in an election.
+        GrantBindsNoLeader => "grant_binds_no_leader",
+        /// L23: a follower takes a grant that was meant for its earlier incarnation.
+        GrantOutlivesRestart => "grant_outlives_restart",
+        /// L24: a follower uses a grant before its log has reached the index of that grant.
+        GrantIgnoresIndex => "grant_ignores_index",
+        /// L24: a leader commits an entry that the holder of a grant lacks.
+        CommitsPastHolder => "commits_past_holder",
+        /// L24: a leader lets one follower commit an entry that the holder of a grant lacks.
+        AnnouncesPastHolder => "announces_past_holder",
+        /// L25: a leader transfers the leadership while a follower holds a grant.
+        TransferIgnoresGrants => "transfer_ignores_grants",
+        /// L25: a leader commits a configuration or the end of a recovery while a follower holds a grant from before.
+        CommitsDespiteRecall => "commits_despite_recall",
+        /// L25: a follower takes a grant that has crossed its return.
+        LateGrantCounts => "late_grant_counts",
+        /// L25: a return also ends a grant that was requested after it.
+        LateReturnCounts => "late_return_counts",
         // The node: a regression case, the exhaustive search or the simulator of shards finds these.
         /// A request that exceeds a limit, or is to be run again, keeps its changes.
         HalfARequest => "half_a_request",
@@ -247,6 +271,10 @@ named! {
         RunsAbandonedWrites => "runs_abandoned_writes",
         /// A leader that lacks the link to a follower does not hand over to a member that reaches both.
         LeadsDespiteBrokenLink => "leads_despite_broken_link",
+        /// L26: a follower with a lease reads a key that an entry in its log is about to change.
+        ReadsKeyInFlight => "reads_key_in_flight",
+        /// L26: a follower with a lease overlooks a change in its log that names no key, such as a flush.
+        OverlooksFlushInFlight => "overlooks_flush_in_flight",
         /// A follower that stores committed entries does not count as progress.
         IgnoresCatchUp => "ignores_catch_up",
         /// A follower whose disk hangs is not sent the entries that hold the replies for its clients.

@@ -23,8 +23,8 @@ const OTHERS: [(&str, &str); 5] = [
          repl-disable-tcp-nodelay repl-diskless-load \
          repl-diskless-sync repl-diskless-sync-delay repl-diskless-sync-max-replicas \
          repl-ping-replica-period repl-timeout replica-ignore-maxmemory replica-lazy-flush \
-         replica-priority replica-read-only replica-serve-stale-data slave-lazy-flush \
-         slave-priority slave-read-only slave-serve-stale-data",
+         replica-read-only replica-serve-stale-data slave-lazy-flush \
+         slave-read-only slave-serve-stale-data",
     ),
     (
         "not needed: every write is logged, and checkpoints are automatic",

@@ -9,7 +9,7 @@ use data::{
     acl::{DEFAULT_USER, Users},
     command::{
         CommandSet,
-        parameters::{SETTINGS, Settings},
+        parameters::{SETTINGS, Settings, from_replica_priority, to_replica_priority},
         tuning::Tuning,
     },
 };
@@ -153,6 +153,13 @@ impl Configuration for RedisConf {
 
 /// Returns the parameters that CONFIG SET can change, other than the password.
 fn parameters(node: &Node) -> BTreeMap<&'static str, String> {
-    let settings = SETTINGS.iter().map(|spec| (spec.name, spec.get(node.settings())));
+    // The priority has three names. The file gets that of Redis, unless Redis has no number for it.
+    let priority = node.settings().leader_priority;
+    let as_replica = to_replica_priority(priority).to_string();
+    let fits_redis = from_replica_priority(as_replica.as_bytes()) == Ok(priority);
+    let unused =
+        ["slave-priority", if fits_redis { "leader-priority" } else { "replica-priority" }];
+    let settings = SETTINGS.iter().filter(|spec| !unused.contains(&spec.name));
+    let settings = settings.map(|spec| (spec.name, spec.get(node.settings())));
     settings.chain(node.tuning().values().map(|(name, value)| (name, value.to_owned()))).collect()
 }

@@ -26,7 +26,7 @@ pub(super) const REPEATED: &str = "client-output-buffer-limit loadmodule rename-
 const IGNORED: &str = "\
     active-defrag-cycle-us activedefrag always-show-logo aof-disable-auto-gc aof-load-broken \
     aof-load-broken-max-size aof-load-corrupt-tail-max-size aof-rewrite-cpulist aof-timestamp-enabled \
-    aof_rewrite_cpulist array-slice-size array-sparse-kmax array-sparse-kmin availability-zone bgsave-cpulist \
+    aof_rewrite_cpulist array-slice-size array-sparse-kmax array-sparse-kmin bgsave-cpulist \
     bgsave_cpulist bind-source-addr bio-cpulist bio_cpulist cluster-allow-pubsubshard-when-down \
     cluster-allow-reads-when-down cluster-allow-replica-migration cluster-announce-bus-port \
     cluster-announce-client-ipv4 cluster-announce-client-ipv6 cluster-announce-client-port \
@@ -90,6 +90,7 @@ pub(super) fn kind_of(name: &str) -> Option<Kind> {
         "logfile" => Setting("log-file"),
         "loglevel" => Setting("log"),
         "notify-keyspace-events" => Setting("notify-keyspace-events"),
+        "replica-priority" | "slave-priority" => Setting("leader-priority"),
         "unixsocket" => Setting("unix-socket"),
         "unixsocketperm" => Setting("unix-socket-perm"),
 

@@ -16,7 +16,7 @@ use data::{
     acl::AclFile,
     command::{
         CommandSet,
-        parameters::bytes,
+        parameters::{bytes, from_replica_priority},
         tuning::{APPEND_ONLY, Tuning, ignored_parameters},
     },
     store::strong::StrongDb,
@@ -200,6 +200,12 @@ impl<'a> Translator<'a> {
             // Without append-only files this means nothing in Redis, and every stock file has it.
             (_, "appendfsync", "everysec" | "no") if !self.is_append_only() => return,
             (_, "appendfsync", "no") => "everysec".to_owned(),
+            (_, "replica-priority" | "slave-priority", _) => {
+                match from_replica_priority(value.as_bytes()) {
+                    Ok(priority) => priority.to_string(),
+                    Err(why) => return self.report(directive, &why),
+                }
+            }
             (_, "appendfsync" | "loglevel" | "maxmemory-policy", _) => lower,
             _ => value,
         };

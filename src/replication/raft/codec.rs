@@ -114,6 +114,12 @@ impl Message {
             Body::Release { incarnation, until } => {
                 out.u8(13).u64(*incarnation).u64(until.as_micros())
             }
+            Body::WantGrant { asked } => out.u8(14).u64(asked.as_micros()),
+            Body::Granted { incarnation, asked, duration, index } => {
+                out.u8(15).u64(*incarnation).u64(asked.as_micros()).u64(duration.0).u64(index.0)
+            }
+            Body::Recall => out.u8(16),
+            Body::Returned { asked } => out.u8(17).u64(asked.as_micros()),
         };
     }
 
@@ -159,6 +165,15 @@ impl Message {
             11 => Body::Lease { duration: lease(fields)?, until: instant(fields)? },
             12 => Body::Promised { until: instant(fields)? },
             13 => Body::Release { incarnation: fields.u64()?, until: instant(fields)? },
+            14 => Body::WantGrant { asked: instant(fields)? },
+            15 => Body::Granted {
+                incarnation: fields.u64()?,
+                asked: instant(fields)?,
+                duration: lease(fields)?,
+                index: index(fields)?,
+            },
+            16 => Body::Recall,
+            17 => Body::Returned { asked: instant(fields)? },
             _ => return None,
         };
         fields.is_empty().then_some(Self { term, incarnation, body })

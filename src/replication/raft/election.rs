@@ -3,6 +3,8 @@
 //! A member first asks for pre-votes, which bind nobody, and only starts an election in a new term if it would win. So
 //! a member that was partitioned does not depose the leader when it returns.
 
+use std::cmp::Reverse;
+
 use crate::{
     candidate::{Candidate, Win},
     entry::{DataLoss, Position, Promise, Term},
@@ -46,6 +48,7 @@ impl Raft {
             self.local.promise = Promise { term, vote: None, lease, ..self.local.promise };
             self.read_requests.on_new_term();
         }
+        self.follower_lease.end();
         let mut follower = Follower::default();
         if planted(Mutant::AnnouncementOutlivesTerm)
             && let Role::Follower(earlier) = &self.role
@@ -60,8 +63,8 @@ impl Raft {
         self.reset_election_timer(now, self.leader(), timeout, rng);
     }
 
-    /// Sets the election timer. After the timeout `timeout`, the connected voters campaign one after another in the
-    /// order of their ids. `led`, the previous leader, is left out of that order.
+    /// Sets the election timer. After the timeout `timeout`, the connected voters campaign one after another, by
+    /// falling priority and then by id. `led`, the previous leader, is left out of that order.
     pub(crate) fn reset_election_timer(
         &mut self,
         now: Instant,
@@ -70,7 +73,8 @@ impl Raft {
         rng: &mut Rng,
     ) {
         let Local { me, config, connected, voters, fitness, .. } = &self.local;
-        let is_before = |id: &NodeId| id < me && connected.contains(*id) && Some(*id) != led;
+        let is_before =
+            |id: &NodeId| self.goes_first(*id) && connected.contains(*id) && Some(*id) != led;
         let rank = voters.configuration().voters().filter(is_before).count() as u64;
         let is_eager =
             (*fitness == Fitness::Fit && voters.keeps(*me)) || self.local.is_sole_voter();
@@ -78,6 +82,12 @@ impl Raft {
         let jitter = if timeout.0 == 0 { 0 } else { rng.below(config.stagger.0 / 2 + 1) };
         self.election_deadline =
             self.is_started.then(|| Timer(now + Millis(timeout.0 + delay + jitter)));
+    }
+
+    /// Whether another member campaigns before this one.
+    fn goes_first(&self, other: NodeId) -> bool {
+        let place = |id| (Reverse(self.local.priority(id)), id);
+        place(other) < place(self.local.me)
     }
 
     /// Whether this member may campaign. A member that the newest configuration leaves out must still campaign while
@@ -173,7 +183,7 @@ impl Raft {
             self.vote_for(from, is_disaster);
             self.pre_vote = None;
             self.wait(now, silence, rng);
-        } else if is_granted && is_up_to_date && (last > own || from < self.local.me) {
+        } else if is_granted && is_up_to_date && (last > own || self.goes_first(from)) {
             // If two members ask for pre-votes at once, one of them yields.
             self.pre_vote = None;
             self.election_deadline =

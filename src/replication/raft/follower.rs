@@ -42,6 +42,10 @@ impl Follower {
         self.shared
     }
 
+    pub(crate) const fn matched(&self) -> Index {
+        self.matched
+    }
+
     pub(crate) const fn announced(&self) -> Index {
         self.announced
     }

@@ -6,6 +6,7 @@ use crate::{
     batching::{BATCH_SIZE_MAX, Batching, Indexes},
     entry::{DataLoss, Index, Payload, TermId},
     follower::{end_recovery, has_recovered},
+    grants::Grants,
     lease::Lease,
     local::Local,
     message::{Ack, Append, Body, Fitness, Round},
@@ -52,6 +53,7 @@ pub(crate) struct Leader {
     lease: Lease,
     /// The epoch of the configuration in which the promises for `lease` are counted.
     lease_epoch: u32,
+    pub(crate) grants: Grants,
     transfer: Option<Transfer>,
     /// The time of the next heartbeat. One that only serves to renew the lease may leave out some followers, but all
     /// must get one by `heartbeat_for_all_by`.
@@ -116,6 +118,7 @@ impl Leader {
             pending_reads: VecDeque::new(),
             lease: Lease::default(),
             lease_epoch: local.voters.configuration().epoch,
+            grants: Grants::default(),
             transfer: None,
             heartbeat_at: Timer(now + Lease::heartbeat(local)),
             heartbeat_for_all_by: Timer(now + local.config.heartbeat),
@@ -216,17 +219,20 @@ impl Leader {
         is_fit
     }
 
-    /// Returns the voter that can take over the leadership soonest. A fit voter is preferred to a reluctant one.
+    /// Returns the voter that can take over the leadership soonest. Fitness counts first, and then the priority.
     pub(crate) fn successor(&self, now: Instant, local: &Local) -> Option<NodeId> {
         let able = self.peers.iter().rev().filter(|peer| can_lead(now, local, peer));
-        able.max_by_key(|peer| (peer.fitness == Fitness::Fit, peer.matched)).map(|peer| peer.id)
+        let rank = |peer: &&Progress| {
+            (peer.fitness == Fitness::Fit, local.priority(peer.id), peer.matched)
+        };
+        able.max_by_key(rank).map(|peer| peer.id)
     }
 
     /// Handles an acknowledgement. Returns false if it acknowledges an entry or a round that was never sent.
     pub(crate) fn on_ack(
         &mut self,
         now: Instant,
-        local: &Local,
+        local: &mut Local,
         from: NodeId,
         incarnation: u64,
         ack: Ack,
@@ -236,6 +242,7 @@ impl Leader {
             // A member that has lost its disk has forgotten its promise, and will vote again once it has recovered.
             if peer.shows_loss(incarnation, &ack) && !planted(Mutant::LostPromiseCounts) {
                 self.lease.end();
+                self.grants.recall(local, |_| true);
             }
             peer.on_ack(now, &local.log, incarnation, ack);
         }
@@ -264,6 +271,13 @@ impl Leader {
         let agreed =
             self.quorum_value(local, until.as_micros(), 0, |peer| peer.promised.0.as_micros());
         self.lease.extend(Instant::from_micros(agreed));
+    }
+
+    /// Notes a request for a grant. It is answered at the end of the turn, by a clock that was read after it arrived.
+    pub(crate) fn on_grant_request(&mut self, from: NodeId, incarnation: u64, asked: Instant) {
+        if let Some(peer) = self.peer_mut(from).filter(|peer| peer.incarnation == incarnation) {
+            peer.grant_requests.pending = Some(asked);
+        }
     }
 
     /// Notes that a follower is alive. That keeps this member from stepping down, but promises nothing.
@@ -306,8 +320,12 @@ impl Leader {
         } else {
             local.log.durable()
         };
-        let quorum_value =
+        let mut quorum_value =
             Index(self.quorum_value(local, own.0, local.log.commit().0, |peer| peer.matched.0));
+        if !self.grants.is_empty() && !planted(Mutant::CommitsPastHolder) {
+            self.grants.expire(local.clock.0);
+            quorum_value = quorum_value.min(self.grants.limit(local.me, &self.peers));
+        }
         // An entry of an earlier term can be replaced although a quorum has it (figure 3.7 of the thesis).
         if quorum_value >= self.first || planted(Mutant::CommitsEarlierTerm) {
             local.log.commit_to(quorum_value);
@@ -337,6 +355,7 @@ impl Leader {
         let mut due = Earliest::NONE;
         due.maybe(self.batching.0.next_timer());
         due.maybe(self.broadcast_at.map(|at| at.0));
+        due.maybe(self.grants.next_expiry());
         due.maybe(self.transfer.map(|transfer| transfer.until.0));
         due.maybe((!self.peers.is_empty()).then_some(self.heartbeat_at.0));
         due.get().unwrap_or(Instant::FAR)
@@ -368,6 +387,12 @@ impl Leader {
         self.send_appends(now, local, asked.with(renewed), is_for_all);
         self.announce_durable(local);
         self.run_transfer(now, local);
+        if local.lease_partners != Votes::default() && !self.is_transferring() {
+            let index = local.log.commit().max(self.announced);
+            self.peers
+                .iter_mut()
+                .for_each(|peer| self.grants.answer(local, peer, &self.lease, index));
+        }
         if is_heartbeat {
             self.renew_lease(local, is_for_all);
         }
@@ -383,14 +408,16 @@ impl Leader {
         self.batching.0.end_turn(now, indexes, may_wait);
     }
 
-    /// If this leader is busy, returns the followers that commit a batch soonest. The others can sync less often.
+    /// If this leader is busy, returns the followers that a commit waits for. The others can sync less often.
     fn fastest_quorum(&self, now: Instant, local: &Local) -> Option<Votes> {
         if !self.batching.0.is_busy(now) || self.is_transferring() {
             return None;
         }
         let own_disk_keeps_up = local.log.durable() >= local.log.commit();
         let rank = |peer: &Progress| (peer.matched, peer.has_waiting_client());
-        Some(self.smallest_quorum(local, own_disk_keeps_up, rank))
+        let holders: Votes = self.grants.holders().collect();
+        let rank = |peer: &Progress| (holders.contains(peer.id), rank(peer));
+        Some(self.smallest_quorum(local, own_disk_keeps_up, rank).with(holders))
     }
 
     /// Sends the followers what they lack. Those in `asked` must answer at once, and with `is_for_all` all must.
@@ -489,8 +516,11 @@ impl Leader {
         {
             return;
         }
-        for peer in &mut self.peers {
-            let index = own.min(peer.awaited_commit);
+        for at in 0..self.peers.len() {
+            let limit = self.grants.limit(self.peers[at].id, &self.peers);
+            let limit = if planted(Mutant::AnnouncesPastHolder) { own } else { limit };
+            let peer = &mut self.peers[at];
+            let index = own.min(peer.awaited_commit).min(limit);
             let intact = Votes::from_iter([local.me, peer.id]);
             if index > peer.announced.max(local.log.commit())
                 && peer.is_replicating()
@@ -511,13 +541,14 @@ impl Leader {
         }
     }
 
-    fn follow_configuration(&mut self, now: Instant, local: &Local) {
+    fn follow_configuration(&mut self, now: Instant, local: &mut Local) {
         let epoch = local.voters.configuration().epoch;
         if std::mem::replace(&mut self.lease_epoch, epoch) != epoch
             && !planted(Mutant::LeaseOutlivesChange)
         {
             // The members that have promised need not be a quorum of the new configuration (L18).
             self.lease.end();
+            self.grants.recall(local, |_| true);
         }
         if !local.peers().eq(self.peers.iter().map(|peer| peer.id)) {
             let known = |id| self.peer(id).cloned();
@@ -616,12 +647,21 @@ impl Leader {
             self.begin_transfer(now, local, to);
         }
         let Some(Transfer { to, is_sent: false, until }) = self.transfer else { return };
-        if self.peer(to).is_some_and(|peer| peer.matched == local.log.last().index) {
+        if let Some(expiry) = self.grants.last_expiry()
+            && !planted(Mutant::TransferIgnoresGrants)
+        {
+            // The election must wait for the holders, and that time does not count toward the timeout (L25).
+            self.grants.recall(local, |_| true);
+            let until = Timer(until.0.max(expiry + local.config.silence));
+            self.transfer = Some(Transfer { to, is_sent: false, until });
+        } else if self.peer(to).is_some_and(|peer| peer.matched == local.log.last().index) {
+            let until = Timer(until.0.min(now + local.config.silence));
             self.transfer = Some(Transfer { to, is_sent: true, until });
             // The election must not wait for the promises to run out, so give them up and then release them (L18).
             if !planted(Mutant::LeaseOutlivesTransfer) {
                 self.lease.end();
             }
+            self.lease.unbind_leader(local);
             for peer in &self.peers {
                 if let Some(release) = self.lease.release(peer.incarnation)
                     && local.connected.contains(peer.id)

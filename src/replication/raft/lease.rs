@@ -16,7 +16,7 @@ use base::{
 
 /// The percentage of a promise's duration that the leader relies on. Clocks may be 10% fast or slow, and 80% on the
 /// slowest clock still end before 100% on the fastest.
-const RELIED_PERCENT: u64 = 80;
+pub(crate) const RELIED_PERCENT: u64 = 80;
 /// The leader asks for new promises at least this many times within the duration of one.
 const RENEWALS: usize = 4;
 
@@ -54,6 +54,22 @@ impl Lease {
         renewals.latest.rotate_right(1);
         renewals.latest[0] = Timer(until);
         Body::Lease { duration: local.lease, until }
+    }
+
+    /// Makes the leader stay out of elections until its lease ends, like a member that has promised, because a follower
+    /// is about to rely on it (L23). Returns that end.
+    pub(crate) fn bind_leader(&self, local: &mut Local) -> Instant {
+        if !planted(Mutant::GrantBindsNoLeader) {
+            stay_out_of_elections(local, local.lease, self.asked.0);
+        }
+        self.until.0
+    }
+
+    /// Ends what [`Lease::bind_leader`] has begun.
+    pub(crate) fn unbind_leader(&self, local: &mut Local) {
+        if self.asked.0 > Instant::ZERO {
+            local.embargo.release(local.promise.term, self.asked.0);
+        }
     }
 
     pub(crate) fn was_asked(&self, until: Instant) -> bool {
@@ -107,10 +123,14 @@ pub(crate) fn promise(local: &mut Local, leader: NodeId, duration: Millis, until
     if local.is_recovering() {
         return;
     }
+    stay_out_of_elections(local, duration, until);
+    local.send(leader, Body::Promised { until });
+}
+
+fn stay_out_of_elections(local: &mut Local, duration: Millis, until: Instant) {
     local.embargo.promise(duration, local.promise.term, until);
     if !planted(Mutant::PromiseNotStored) {
         local.promise.lease = local.promise.lease.max(duration);
         local.has_stored_lease = true;
     }
-    local.send(leader, Body::Promised { until });
 }

@@ -17,7 +17,7 @@
 //! From the thesis the crate also has pre-vote, check-quorum, ReadIndex, leadership transfer, learners and joint
 //! consensus, and the leader writes to its own disk while it sends. Beyond the thesis, a member may lose its disk: see
 //! [`DataLoss`]. No read depends on a clock, unless the application asks for a [lease](Raft::set_lease). Comments cite
-//! the rules L1 to L22 of `docs/internals`.
+//! the rules L1 to L26 of `docs/internals`.
 //!
 //! Deliberately left out: the contents of snapshots, which the application transfers, and any membership change that
 //! the application did not propose.
@@ -33,6 +33,8 @@
 //! | `batching` | when a leader writes and sends its new entries |
 //! | `read_requests` | the read indexes that a follower waits for |
 //! | `lease` | the leader's read lease, and the followers' promises on which it rests |
+//! | `grants`, `follower_lease` | the read leases of followers: the leader's side, and the follower's |
+//! | `grant_requests` | whether a follower is fast enough for a lease |
 //! | `bytes` | the bytes of a proposal, which all its pieces share |
 //! | `raft`, `queries`, `election`, `writing` | the interface, the changes of role, and what goes to the disk |
 //!
@@ -47,6 +49,9 @@ mod election;
 mod embargo;
 mod entry;
 mod follower;
+mod follower_lease;
+mod grant_requests;
+mod grants;
 mod leader;
 mod lease;
 mod local;
@@ -69,7 +74,7 @@ pub use crate::{
     leader::Refused,
     local::Config,
     message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Unfit, Vote},
-    raft::Raft,
+    raft::{Raft, SeenTransfer},
     read_requests::Question,
     term_starts::{Comparison, TermStarts},
 };

@@ -1,6 +1,9 @@
 //! The state that a member has in every role: its term and vote, its log, the configuration, and its unsent messages.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use crate::{
     embargo::Embargo,
@@ -51,6 +54,10 @@ pub(crate) struct Local {
     pub(crate) clock: Timer,
     /// See [`crate::Raft::set_lease`].
     pub(crate) lease: Millis,
+    /// See [`crate::Raft::set_lease_partners`].
+    pub(crate) lease_partners: Votes,
+    /// See [`crate::Raft::set_priorities`].
+    pub(crate) priorities: BTreeMap<NodeId, i32>,
     pub(crate) embargo: Embargo,
     /// Whether a `Promise` with a lease has been restored or made.
     pub(crate) has_stored_lease: bool,
@@ -83,6 +90,8 @@ impl Local {
             fitness: Fitness::Fit,
             clock: Timer::default(),
             lease: Millis(0),
+            lease_partners: Votes::default(),
+            priorities: BTreeMap::new(),
             embargo: Embargo::default(),
             has_stored_lease: false,
             connected: Votes::default(),
@@ -98,6 +107,10 @@ impl Local {
 
     pub(crate) fn is_recovering(&self) -> bool {
         self.promise.data_loss != DataLoss::None
+    }
+
+    pub(crate) fn priority(&self, member: NodeId) -> i32 {
+        self.priorities.get(&member).copied().unwrap_or(0)
     }
 
     pub(crate) fn read_clock(&mut self, now: Instant) {

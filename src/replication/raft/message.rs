@@ -29,6 +29,14 @@ pub enum Body {
     Durable {
         index: Index,
     },
+    /// Answers the `WantGrant` that this incarnation has sent at `asked`. For `duration`, no member commits an entry
+    /// after `index` before the receiver has it (L24).
+    Granted {
+        incarnation: u64,
+        asked: Instant,
+        duration: Millis,
+        index: Index,
+    },
     /// The leader asks a follower to take part in no election for `duration` (L15). It will rely on that up to `until`
     /// on its own clock.
     Lease {
@@ -49,14 +57,24 @@ pub enum Body {
         /// False if the leader only knows that a follower may have committed `index` (L16).
         is_committed: bool,
     },
+    /// The leader asks a follower to return its grant (L25).
+    Recall,
     /// The leader no longer relies on its `Lease` requests up to `until`, and frees this incarnation from them (L18).
     Release {
         incarnation: u64,
         until: Instant,
     },
+    /// The follower no longer relies on the grants for its requests up to `asked`.
+    Returned {
+        asked: Instant,
+    },
     /// Leadership transfer (TimeoutNow in the thesis): the receiver starts an election at once, without a pre-vote.
     Stand,
     Vote(Vote),
+    /// A follower asks for a read lease of its own. `asked` is the time on its clock (L23).
+    WantGrant {
+        asked: Instant,
+    },
 }
 
 impl Body {
@@ -70,7 +88,9 @@ impl Body {
                 | Self::Outdated
                 | Self::Promised { .. }
                 | Self::ReadIndex { .. }
+                | Self::Returned { .. }
                 | Self::Vote(_)
+                | Self::WantGrant { .. }
         )
     }
 

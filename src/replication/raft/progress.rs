@@ -3,6 +3,7 @@
 use crate::{
     batching::BATCH_SIZE_MAX,
     entry::{DataLoss, Entry, Index, Position},
+    grant_requests::GrantRequests,
     lease::Renewals,
     log::Log,
     message::{Ack, Fitness, Round},
@@ -33,6 +34,7 @@ pub(crate) struct Progress {
     /// The time up to which the leader may rely on the follower's promise.
     pub(crate) promised: Timer,
     pub(crate) renewals: Renewals,
+    pub(crate) grant_requests: GrantRequests,
     /// The last round in which the follower was asked to answer at once.
     pub(crate) asked: Round,
     /// The commit index that was last sent to the follower.
@@ -83,6 +85,7 @@ impl Progress {
             silence: Timer(Silence::new(now)),
             promised: Timer::default(),
             renewals: Renewals::default(),
+            grant_requests: GrantRequests::default(),
             asked: Round(0),
             commit_sent: Index(0),
             awaited_commit: last.next(),
@@ -200,6 +203,7 @@ impl Progress {
         if self.shows_loss(incarnation, &ack) {
             // The follower may have lost what it acknowledged before (L10).
             (self.matched, self.round, self.recovery_entry) = (Index(0), Round(0), None);
+            self.grant_requests.pending = None;
             self.probe();
         }
         self.incarnation = self.incarnation.max(incarnation);

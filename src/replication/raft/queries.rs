@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::{
     entry::{DataLoss, Entry, Index, Position, Promise, Snapshot, Term},
     leader::Leader,
-    message::Round,
-    raft::{Raft, Role},
+    message::{Fitness, Round},
+    raft::{Raft, Role, SeenTransfer},
     read_requests::Question,
     term_starts::TermStarts,
     voters::Tally,
@@ -215,6 +215,40 @@ impl Raft {
     #[must_use]
     pub fn holds_lease(&self) -> bool {
         self.as_leader().is_some_and(|leader| leader.holds_lease(&self.local))
+    }
+
+    /// Whether this member follows, and held a usable lease at the last reading of the clock.
+    #[must_use]
+    pub fn holds_follower_lease(&self) -> bool {
+        let Role::Follower(follower) = &self.role else { return false };
+        self.local.fitness != Fitness::Void
+            && self.follower_lease.is_usable(&self.local, follower.matched())
+    }
+
+    /// In a follower whose clients read: returns for how long it has lacked a lease without gaps.
+    #[must_use]
+    pub fn follower_lease_unsteady_for(&self) -> Millis {
+        let Role::Follower(_) = &self.role else { return Millis(0) };
+        self.follower_lease.unsteady_for(self.local.clock.0)
+    }
+
+    /// In a leader: returns the followers that may hold a lease.
+    #[must_use]
+    pub fn lease_holders(&self) -> Votes {
+        self.as_leader().into_iter().flat_map(|leader| leader.grants.holders()).collect()
+    }
+
+    /// In a leader: whether a follower is a voter that stays, and has not reported that it should not lead.
+    #[must_use]
+    pub fn is_fit(&self, member: NodeId) -> bool {
+        let peer = self.as_leader().and_then(|leader| leader.peer(member));
+        peer.is_some_and(|peer| peer.fitness == Fitness::Fit) && self.local.voters.keeps(member)
+    }
+
+    /// Returns the last leadership transfer that this member has seen begin.
+    #[must_use]
+    pub const fn last_transfer(&self) -> Option<SeenTransfer> {
+        self.last_transfer.0
     }
 
     /// Returns how much longer this member stays out of elections, because a leader may hold a lease.

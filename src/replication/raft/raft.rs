@@ -1,6 +1,6 @@
 //! The state of one Raft member, and the methods through which the application drives it.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     bytes::Bytes,
@@ -8,17 +8,18 @@ use crate::{
     embargo::Embargo,
     entry::{DataLoss, Entry, Index, Payload, Position, Record, Snapshot, Term},
     follower::Follower,
+    follower_lease::FollowerLease,
     leader::{Leader, Refused},
     lease,
     local::{Config, Local},
     log::Log,
-    message::{Append, Body, Fitness, Message, Round, Unfit},
+    message::{Append, Body, Campaign, Fitness, Message, Round, Unfit},
     read_requests::{Question, ReadRequests},
     term_starts::{Comparison, TermStarts},
     timer::Timer,
 };
 use base::{
-    members::Configuration,
+    members::{Configuration, Votes},
     probe::{Mutant, planted},
     record::NodeId,
     rng::Rng,
@@ -43,8 +44,19 @@ pub struct Raft {
     /// See [`Raft::set_diverged`].
     pub(crate) diverged_in: Option<Term>,
     pub(crate) read_requests: ReadRequests,
+    pub(crate) follower_lease: FollowerLease,
+    /// See [`Raft::last_transfer`].
+    pub(crate) last_transfer: Timer<Option<SeenTransfer>>,
     /// Whether `start` was called. Until then the member ignores messages and does not campaign.
     pub(crate) is_started: bool,
+}
+
+/// An election that a member has started while the leader was alive, as that leader has asked it to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SeenTransfer {
+    pub to: NodeId,
+    pub term: Term,
+    pub at: Instant,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -68,6 +80,8 @@ impl Raft {
             is_damaged: false,
             diverged_in: None,
             read_requests: ReadRequests::default(),
+            follower_lease: FollowerLease::default(),
+            last_transfer: Timer(None),
             is_started: false,
         }
     }
@@ -140,6 +154,18 @@ impl Raft {
     /// machine is suspended. See also [`Raft::on_inputs_received`].
     pub fn set_lease(&mut self, duration: Millis) {
         self.local.lease = duration.min(self.local.config.lease_max);
+    }
+
+    /// Sets the members that get a lease of their own from this one while it leads, and that it asks for one while they
+    /// lead. The leader needs a [lease](Raft::set_lease), and a commit waits for all followers that hold one.
+    pub const fn set_lease_partners(&mut self, members: Votes) {
+        self.local.lease_partners = members;
+    }
+
+    /// Sets the priorities of the members, which are 0 by default. They decide who campaigns first, and who is the
+    /// [successor](Raft::successor). No vote depends on them.
+    pub fn set_priorities(&mut self, priorities: BTreeMap<NodeId, i32>) {
+        self.local.priorities = priorities;
     }
 }
 
@@ -230,6 +256,11 @@ impl Raft {
         }
         self.local.read_clock(now);
         if term > self.local.promise.term {
+            if matches!(body, Body::Campaign(Campaign { is_pre_vote: false, .. }))
+                && (self.leads().is_some() || self.hears_leader(now))
+            {
+                self.last_transfer.0 = Some(SeenTransfer { to: from, term, at: now });
+            }
             self.follow(now, term, rng);
         }
         if term < self.local.promise.term && !planted(Mutant::FollowsDeposedLeader) {
@@ -245,7 +276,7 @@ impl Raft {
             body == Body::Stand && self.may_campaign() && !self.local.is_recovering();
         match (body, &mut self.role) {
             (Body::Ack(ack), Role::Leader(leader)) => {
-                let was_sent = leader.on_ack(now, &self.local, from, incarnation, ack);
+                let was_sent = leader.on_ack(now, &mut self.local, from, incarnation, ack);
                 if !was_sent {
                     return Err(Unfit("an acknowledgement of what was never sent"));
                 }
@@ -268,23 +299,47 @@ impl Raft {
                     self.read_requests.on_answer(Question(number), index);
                 }
             }
-            (Body::Lease { duration, until }, Role::Follower(_)) => {
-                lease::promise(&mut self.local, from, duration, until)
-            }
-            (Body::Promised { until }, Role::Leader(leader)) => {
-                leader.on_promised(&self.local, from, incarnation, until)
-            }
-            (Body::Release { incarnation, until }, _) if incarnation == self.local.incarnation => {
-                self.local.embargo.release(term, until)
-            }
             (Body::Stand, Role::Follower(_)) if may_campaign => {
                 self.start_election(now, false, rng);
+                self.last_transfer.0 =
+                    Some(SeenTransfer { to: self.local.me, term: self.term(), at: now });
             }
             (Body::Vote(vote), _) => self.on_vote(now, from, vote, rng),
+            (body, _) => self.on_lease_message((from, incarnation), term, &body),
+        }
+        Ok(())
+    }
+
+    fn on_lease_message(&mut self, (from, sender): (NodeId, u64), term: Term, body: &Body) {
+        let Self { local, follower_lease, .. } = self;
+        match (body, &mut self.role) {
+            (&Body::Lease { duration, until }, Role::Follower(_)) => {
+                lease::promise(local, from, duration, until);
+                if local.fitness == Fitness::Fit && !local.is_recovering() {
+                    follower_lease.maybe_ask(local, from);
+                }
+            }
+            (&Body::Promised { until }, Role::Leader(leader)) => {
+                leader.on_promised(local, from, sender, until);
+            }
+            (&Body::Release { incarnation, until }, _) if incarnation == local.incarnation => {
+                local.embargo.release(term, until);
+            }
+            (&Body::WantGrant { asked }, Role::Leader(leader)) => {
+                leader.on_grant_request(from, sender, asked);
+            }
+            (&Body::Granted { incarnation, asked, duration, index }, Role::Follower(_))
+                if incarnation == local.incarnation || planted(Mutant::GrantOutlivesRestart) =>
+            {
+                follower_lease.on_granted(local.clock.0, asked, duration, index);
+            }
+            (Body::Recall, Role::Follower(_)) => follower_lease.give_back(local, from),
+            (&Body::Returned { asked }, Role::Leader(leader)) => {
+                leader.grants.on_returned((from, sender), asked);
+            }
             // The message is for a role or an incarnation that has ended, or is `Outdated`, which has only its term.
             _ => {}
         }
-        Ok(())
     }
 
     /// Reports a reading of the clock that was taken after all inputs of this turn, including the application's reads,
@@ -328,6 +383,12 @@ impl Raft {
             Role::Candidate { .. } => {}
             Role::Follower(follower) => {
                 follower.end_turn(&mut self.local);
+                if self.local.fitness != Fitness::Fit
+                    && self.follower_lease.is_requested()
+                    && let Some(leader) = follower.leader
+                {
+                    self.follower_lease.give_back(&mut self.local, leader);
+                }
                 if let Some(leader) =
                     follower.leader.filter(|leader| self.local.connected.contains(*leader))
                     && let Some(Question(number)) = self.read_requests.poll()
@@ -521,6 +582,15 @@ impl Raft {
         self.read_requests.want()
     }
 
+    /// In a follower: notes that clients read, and returns whether it holds a lease. If so, its log has every entry
+    /// that any member had committed when the inputs of this turn arrived. A read that the uncommitted entries of that
+    /// log don't affect then needs no [read index](Raft::ask).
+    pub fn use_follower_lease(&mut self, now: Instant) -> bool {
+        self.local.read_clock(now);
+        self.follower_lease.on_read(self.local.clock.0);
+        self.holds_follower_lease()
+    }
+
     /// In a leader: records that a follower waits for the commit of all current entries, so that it learns of that
     /// commit without delay.
     pub fn notify(&mut self, member: NodeId) {
@@ -611,6 +681,7 @@ impl Raft {
         if let Role::Follower(follower) = &mut self.role {
             follower.on_installed(snapshot.last.index);
         }
+        self.follower_lease.end();
         (self.local.log, self.is_damaged) = (Log::new(snapshot), false);
         self.local.on_log_restored();
     }

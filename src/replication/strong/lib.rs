@@ -77,7 +77,9 @@ pub use crate::{
         timeline::{CommittedEntry, HistoryError, Point, Recovered, Span, Timeline, Walked},
     },
     leader::{origins::Response, slow_commands::SlowCommands},
-    message::{BlockProgress, COMPARES_TERMS, MERGES_LOGS, ReplyList, name_of_message},
+    message::{
+        BlockProgress, COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, ReplyList, name_of_message,
+    },
     pubsub::{
         backlog::{Backlog, Released, Succession, notes_in},
         events::{Address, CommittedEvent, CommittedEvents},

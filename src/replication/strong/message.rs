@@ -10,6 +10,8 @@ use raft::{Position, Term};
 
 /// The first protocol in which a leader sends the starts of its terms.
 pub const COMPARES_TERMS: Protocol = Protocol(21);
+/// The first protocol in which followers ask for read leases.
+pub const FOLLOWER_LEASES: Protocol = Protocol(21);
 /// The first protocol in which members merge damaged logs.
 pub const MERGES_LOGS: Protocol = Protocol(21);
 
@@ -141,14 +143,18 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
             raft::Body::Campaign(campaign) if campaign.is_pre_vote => "PreCampaign",
             raft::Body::Campaign(_) => "Campaign",
             raft::Body::Durable { .. } => "Durable",
+            raft::Body::Granted { .. } => "Granted",
             raft::Body::Lease { .. } => "Lease",
             raft::Body::Outdated => "Outdated",
             raft::Body::Promised { .. } => "Promised",
+            raft::Body::Recall => "Recall",
             raft::Body::Release { .. } => "Release",
+            raft::Body::Returned { .. } => "Returned",
             raft::Body::ReadIndex { .. } => "ReadIndex",
             raft::Body::Stand => "Stand",
             raft::Body::Vote(vote) if vote.is_pre_vote => "PreVote",
             raft::Body::Vote(_) => "Vote",
+            raft::Body::WantGrant { .. } => "WantGrant",
         },
         Message::Forward { .. } => "Forward",
         Message::Replies { .. } => "Replies",

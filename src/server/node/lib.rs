@@ -25,6 +25,7 @@
 //! | `damage` | the damage that was found in the files, and whether a checkpoint must replace them |
 //! | `dump` | the RDB file in progress, and when the next one is due |
 //! | `membership` | the pending requests to change the membership |
+//! | `placement`, `preference` | the members' zones and priorities; when the leader hands over because of them |
 //! | `failover` | an operator's pending request to transfer the leadership |
 //! | `shards` | the links to the leaders of all shards, and the requests that are sent there |
 //! | `numbering` | whether databases 1 and 2 are strong |
@@ -88,7 +89,9 @@ mod node;
 mod numbering;
 mod pace;
 mod peers;
+mod placement;
 mod ports;
+mod preference;
 mod pubsub;
 mod replicas;
 mod tracking;

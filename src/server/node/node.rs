@@ -16,6 +16,7 @@ use crate::{
     numbering::Numbering,
     peers::{Peers, links::refill},
     ports::{cluster::ClusterPort, directory::Directory, sentinel::Sentinel},
+    preference::Preference,
     reply_to::ReplyTo,
     setup::{Setup, Stopping},
     shards::{Shards, levels::Levels},
@@ -58,6 +59,7 @@ pub struct Node {
     pub(crate) cluster: Cluster,
     pub(crate) membership: Membership,
     pub(crate) failover: Failover,
+    pub(crate) preference: Preference,
     pub(crate) numbering: Numbering,
     pub(crate) gc: GarbageCollector,
     /// The format that the driver was last asked to save for the data directory.
@@ -112,6 +114,7 @@ impl Node {
             cluster: Cluster::new(&members, incarnation, timing.silence, protocol),
             membership: Membership::default(),
             failover: Failover::default(),
+            preference: Preference::default(),
             numbering: Numbering::default(),
             clients: Clients::new(&members, &limits, &timing, access),
             monitoring: Monitoring {

@@ -44,6 +44,9 @@ pub fn alternative(name: &str) -> Option<Alternative> {
             ", with which nodes authenticate each other and encrypt their links",
         ),
         "protected-mode" => Setting("trust-network", " to serve other machines without a password"),
+        "replica-priority" | "slave-priority" => {
+            Setting("leader-priority", ", in which the highest number wins")
+        }
         "replicaof" | "slaveof" => Setting("join", ", with a node of the running cluster"),
         "password" | "requirepass" => {
             Setting("password-file", ", with a file that holds the password")

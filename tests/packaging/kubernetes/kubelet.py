@@ -30,6 +30,7 @@ RESTART_DELAY_S = 2
 NAME_CACHE_S = 3
 VOLUME_SYNC_S = 3
 REGIONS = {"main", "far"}
+ZONE = "topology.kubernetes.io/zone"
 
 
 class NotYet(Exception):
@@ -112,6 +113,7 @@ class Pod(threading.Thread):
         super().__init__(daemon=True, name=pod["metadata"]["name"])
         self.kubelet, self.key, self.uid = kubelet, key_of(pod), pod["metadata"]["uid"]
         self.namespace, self.spec = self.key[0], pod["spec"]
+        self.zone = pod["metadata"].get("labels", {}).get(ZONE, "")
         self.path = f"namespaces/{self.namespace}/pods/{self.name}"
         (declared,) = self.spec["containers"]
         self.declared = only(
@@ -293,6 +295,7 @@ class Pod(threading.Thread):
 
     def variables(self, declared: Object) -> dict[str, str]:
         fields, known = {"metadata.name": self.name, "metadata.namespace": self.namespace}, {}
+        fields[f"metadata.labels['{ZONE}']"] = self.zone
         for source in declared.get("envFrom", []):
             volume = {kind.removesuffix("Ref"): wanted for kind, wanted in source.items()}
             known |= {name: value.decode() for name, value in self.kubelet.read(self.namespace, volume).items()}

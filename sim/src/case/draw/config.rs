@@ -75,10 +75,7 @@ impl Config {
         let (latency_ms, core) = (chance.pick(&LATENCIES_MS), draw_core(seed, nodes));
         // If nodes stay down at the end, repair must pass on what reached only some of the others.
         let loses_nodes = plan.crashes() || core.len() < nodes;
-        let slow_link = (chance.percent(20) && nodes > 1).then(|| {
-            let slow = chance.pick(&[20, 50, 100, 300]);
-            (0, chance.between(1, nodes as u64 - 1) as usize, slow)
-        });
+        let slow_link = draw_slow_link(&mut chance, nodes);
         let turn_us = draw_turn_us(seed, latency_ms.1);
         let slowest_ms = latency_ms.1 + slow_link.map_or(0, |link| link.2) + turn_us.div_ceil(1000);
         let timing = draw_timing(seed, nodes, (loses_nodes, plan.scenario.is_some()), slowest_ms);
@@ -121,6 +118,7 @@ impl Config {
             limits: if tight { tight_limits(limits) } else { limits },
             timing,
             leases: None,
+            priorities: Vec::new(),
             has_cluster_ports: false,
             has_sentinel_ports: false,
             acl_file_changes_ms: Vec::new(),
@@ -289,4 +287,12 @@ fn draw_limits(seed: u64, latency_max_ms: u64) -> Limits {
         requests_size_max,
         ..Limits::DEFAULT
     }
+}
+
+/// Returns the two nodes of a slow link, if there is one, and its additional latency in milliseconds.
+fn draw_slow_link(chance: &mut Chance, nodes: usize) -> Option<(usize, usize, u64)> {
+    (chance.percent(20) && nodes > 1).then(|| {
+        let slow = chance.pick(&[20, 50, 100, 300]);
+        (0, chance.between(1, nodes as u64 - 1) as usize, slow)
+    })
 }

@@ -33,6 +33,7 @@ pub(super) fn add(case: &mut Case) {
         durations_ms: (0..config.nodes).map(|_| chance.pick(&durations)).collect(),
         drifts_ppm: (0..config.nodes).map(|_| chance.pick(&[-drift, 0, drift])).collect(),
         pauses_within_turns,
+        for_followers: chance.percent(70),
     });
     // A request that outlasts a failover without leases is to outlast one with them.
     for timeout in [&mut config.timing.request, &mut config.timing.progress] {

@@ -4,6 +4,7 @@
 //! each with a subset of the faults. The other features are then added to whichever of these it has.
 
 use super::{Case, Config, Fault, Feature, Features, VERSION, Workload};
+use crate::chance::Chance;
 use cluster::Draft;
 
 mod absences;
@@ -63,8 +64,13 @@ pub struct Options {
 
 impl Options {
     /// The features that change the whole case, and that the turmoil simulator lacks.
-    pub const NOT_IN_TURMOIL: &[Feature] =
-        &[Feature::Following, Feature::Leases, Feature::Members, Feature::Shards];
+    pub const NOT_IN_TURMOIL: &[Feature] = &[
+        Feature::Following,
+        Feature::Leases,
+        Feature::Members,
+        Feature::Priorities,
+        Feature::Shards,
+    ];
 
     pub fn with(features: &[Feature]) -> Self {
         Self { with: Features::of(features), ..Self::default() }
@@ -123,6 +129,11 @@ impl Case {
         }
         if features.has(Feature::Leases) {
             leases::add(&mut case);
+        }
+        if features.has(Feature::Priorities) {
+            let mut chance = Chance::new(seed, "priorities", 0);
+            case.config.priorities =
+                (0..case.config.nodes).map(|_| chance.pick(&[-1, 0, 1, 2])).collect();
         }
         if features.has(Feature::Users) {
             users::add_file(&mut case);

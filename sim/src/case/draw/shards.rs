@@ -229,6 +229,7 @@ pub(super) fn plain_config(nodes: usize) -> Config {
         limits: Limits::DEFAULT,
         timing: TIMING,
         leases: None,
+        priorities: Vec::new(),
         has_cluster_ports: false,
         has_sentinel_ports: false,
         acl_file_changes_ms: Vec::new(),

@@ -95,6 +95,13 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "DURATION", default_value_t = 0, value_parser = read_lease)]
     read_lease: u64,
 
+    /// Let every node read without asking another
+    ///
+    /// This is --read-lease, and the followers hold leases too. A write then waits for each follower that has readers,
+    /// and once for up to this long if that follower fails. Set it on all nodes.
+    #[arg(long, value_name = "DURATION", default_value_t = 0, value_parser = read_lease)]
+    follower_lease: u64,
+
     /// Start a single node although its files are damaged
     ///
     /// The node sets them aside, and keeps the data that are intact. A member of a cluster does that by itself, and
@@ -189,7 +196,8 @@ impl NodeFlags {
     pub(crate) fn timing(&self) -> Timing {
         let timing = Timing::with_silence(Millis(self.suspect_timeout)).unwrap_or_default();
         Timing {
-            lease: Millis(self.read_lease),
+            lease: Millis(self.read_lease.max(self.follower_lease)),
+            has_follower_leases: self.follower_lease > 0,
             ..timing.with_progress(Millis(self.progress_timeout))
         }
     }

@@ -59,6 +59,9 @@ containers:
     env:
       - name: POD
         valueFrom: { fieldRef: { fieldPath: metadata.name } }
+      # Empty unless Kubernetes copies the zone of the machine to its pods.
+      - name: QUORATE_AVAILABILITY_ZONE
+        valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
       {{- if .Values.plainManifest }}
       - name: NAMESPACE
         valueFrom: { fieldRef: { fieldPath: metadata.namespace } }

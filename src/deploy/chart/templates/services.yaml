@@ -5,6 +5,10 @@ kind: Service
 {{ include "quorate.metadata" (dict "root" . "annotations" $service.annotations) }}
 spec:
   type: {{ $service.type }}
+  {{- if semverCompare ">=1.31.0-0" .Capabilities.KubeVersion.Version }}
+  # Clients get a pod of their own zone while one is ready.
+  trafficDistribution: {{ semverCompare ">=1.35.0-0" .Capabilities.KubeVersion.Version | ternary "PreferSameZone" "PreferClose" }}
+  {{- end }}
   {{- if .Values.ipv6 }}
   ipFamilyPolicy: PreferDualStack
   {{- end }}

@@ -55,7 +55,7 @@ macro_rules! ignored_parameters {
 pub static APPEND_ONLY: IgnoredParameter =
     IgnoredParameter { names: ["appendonly", ""], format: Format::YesNo, default: "" };
 
-static IGNORED: [IgnoredParameter; 53] = ignored_parameters! {
+static IGNORED: [IgnoredParameter; 52] = ignored_parameters! {
     "active-defrag-cycle-max" Format::Number(1, 99), "25"
     "active-defrag-cycle-min" Format::Number(1, 99), "1"
     "active-defrag-ignore-bytes" Format::Bytes(1), "104857600"
@@ -99,7 +99,6 @@ static IGNORED: [IgnoredParameter; 53] = ignored_parameters! {
     "replica-lazy-flush" / "slave-lazy-flush" Format::YesNo, "no"
     "replica-read-only" / "slave-read-only" Format::YesNo, "yes"
     "replica-serve-stale-data" / "slave-serve-stale-data" Format::YesNo, "yes"
-    "replica-priority" / "slave-priority" ANY, "100"
     "save" Format::Schedule, ""
     "set-max-intset-entries" SIZE, "512"
     "set-max-listpack-entries" SIZE, "128"

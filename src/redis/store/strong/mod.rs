@@ -20,6 +20,7 @@
 //! | `users` | the ACL users |
 //! | `patch` | an in-place change of a part of a record |
 //! | `undo` | how to roll back the changes that are not committed |
+//! | `in_flight` | the keys that a follower's unapplied entries change |
 //! | `snapshot` | a snapshot of all keys, which is read in slices while they change |
 //! | `unfold` | a large collection as changes of bounded size |
 //! | `whole` | a key with all that it holds |
@@ -32,6 +33,7 @@ mod deletions;
 mod estimates;
 mod expiry;
 mod following;
+mod in_flight;
 mod indexes;
 mod large;
 mod libraries;
@@ -57,6 +59,7 @@ pub use following::{
     FENCE_STREAM, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STAGED_STREAM,
     STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
 };
+pub use in_flight::InFlight;
 pub use indexes::{ChangedKeys, IndexLimits, IndexState, Indexes, LocalIndex, Pace, Scan};
 pub use large::LargeChange;
 pub use libraries::{

@@ -200,6 +200,9 @@ frames! {
         82 Sentinel { incarnation: u64, port: u16, address: &'a [u8] as Rest },
         /// Like `Sentinel`, for a cluster port. `address` is where clients reach that port.
         83 ClusterPort { incarnation: u64, port: u16, address: &'a [u8] as Rest },
+        /// Before a `Welcome`, and after a change: the `leader-priority` of this incarnation, in two's complement, and
+        /// its `availability-zone`. Not sent by an incarnation that has always had the defaults.
+        85 Placement { incarnation: u64, priority: u32, zone: &'a [u8] as Rest },
     }
 
     /// Removing tombstones while members are away. Either side can send `Horizon`, the accepting side sends

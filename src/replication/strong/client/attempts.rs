@@ -2,7 +2,7 @@
 //! L14). Only the router of a cluster with shards decides that too, for the attempts that it has been handed.
 
 use super::{
-    reads::{continue_listing, read},
+    reads::{continue_listing, read_at_follower},
     session::{Attempt, Class, Outcome, Session},
     sessions::Sessions,
 };
@@ -16,10 +16,7 @@ use base::{
     proto::{Style, reply::ReplyWriter},
     time::Instant,
 };
-use data::{
-    lua,
-    tx::{Mode, Replies},
-};
+use data::{lua, tx::Replies};
 use raft::{Position, Term};
 
 const SUSPECT: &str = "ERR the leader stopped while it was running this request, so the request was not sent to the \
@@ -138,9 +135,8 @@ fn advance(
         Attempt::Asked(_) | Attempt::Listing(..) if budget.is_spent(lua) => return true,
         Attempt::Asked(_) => {
             reached(Hook::FollowerRead);
-            budget.add(read(session, turn, Mode::Follower, None, lua, &log.limits), 0);
-            session.last_read = Some((session.moment, turn.tables.version()))
-                .filter(|_| matches!(session.attempt, Attempt::Over(_)));
+            read_at_follower(session, turn, None, lua, &log.limits);
+            budget.add(&session.replies, 0);
         }
         Attempt::Confirming(needed) if raft.leads() != Some(needed.term) => {
             if session.replies.timing.was_stopped {

@@ -9,8 +9,8 @@ use base::{limits::Limits, meter::Meter, record::Version, time::Stopwatch};
 use data::{
     lua,
     messages::Audience,
-    store::strong::{Standing, Tables},
-    tx::{Listing, Mode, Options, Replies, Stop, Tx},
+    store::strong::{InFlight, Standing, Tables},
+    tx::{self, Listing, Mode, Options, Replies, Stop, Tx},
 };
 use raft::{Round, Term};
 
@@ -34,15 +34,45 @@ pub(crate) fn read<'s>(
     lua: &mut lua::Engine,
     limits: &Limits,
 ) -> &'s Replies {
+    read_around(session, turn, (mode, leads), None, lua, limits);
+    &session.replies
+}
+
+/// Runs the batch at a follower that has reached its read index, or holds a lease and has yet to apply `in_flight`.
+/// Returns false if one of those changes affects the first request, which then has not run.
+pub(crate) fn read_at_follower(
+    session: &mut Session,
+    turn: &mut Turn<'_>,
+    in_flight: Option<&InFlight>,
+    lua: &mut lua::Engine,
+    limits: &Limits,
+) -> bool {
+    let has_run = read_around(session, turn, (Mode::Follower, None), in_flight, lua, limits);
+    if has_run {
+        session.last_read = Some((session.moment, turn.tables.version()))
+            .filter(|_| matches!(session.attempt, Attempt::Over(_)));
+    }
+    has_run
+}
+
+fn read_around(
+    session: &mut Session,
+    turn: &mut Turn<'_>,
+    (mode, leads): (Mode, Option<Term>),
+    in_flight: Option<&InFlight>,
+    lua: &mut lua::Engine,
+    limits: &Limits,
+) -> bool {
     let batch = session.batches.front_mut().expect("it has an attempt");
     if needs_listing(batch, turn.tables, limits) {
         let listing = Listing::begin(turn.tables, batch.requests.context.db, turn.now.wall_ms);
         session.attempt = Attempt::Listing(Box::new(listing));
-        return &session.replies;
+        return true;
     }
     let options = Options {
         block_state: session.block.as_ref().and_then(|block| block.saved.as_deref()),
         usage: turn.usage,
+        in_flight,
         shares_values: true,
         whole_size_max: limits.reply_slice(),
         index_slice: limits.index_slice(),
@@ -54,7 +84,7 @@ pub(crate) fn read<'s>(
         batch.requests.run(batch.first, &mut tx, lua, &mut session.replies, |_, replies, _| {
             replies.size() < replies_size_max
         });
-    let saw = tx.finish().saw;
+    let tx::Outcome { saw, has_met_in_flight, .. } = tx.finish();
     session.attempt = match leads.filter(|_| mode != Mode::Keyless) {
         _ if session.replies.is_empty() => Attempt::Waiting,
         Some(term) => Attempt::Confirming(Confirmation { term, round: Round(0), saw }),
@@ -62,6 +92,7 @@ pub(crate) fn read<'s>(
     };
     match stop {
         _ if !session.replies.is_empty() => {}
+        _ if has_met_in_flight => return false,
         Stop::Done => {}
         Stop::Indexing => session.on_stopped_by_index(turn.tables),
         Stop::Elsewhere => session.is_routed = true,
@@ -69,7 +100,7 @@ pub(crate) fn read<'s>(
             (batch.class, batch.likely_reads) = (Class::Write, 0)
         }
     }
-    &session.replies
+    true
 }
 
 /// Computes the replies to the next `count` requests of a forwarded batch, which the leader has left out of the log.

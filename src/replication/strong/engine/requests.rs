@@ -10,7 +10,7 @@ use crate::{
         export::export,
         reads::{
             confirm_committed, count_subscribers, list_committed, needs_listing, read,
-            read_committed, repeat_reads,
+            read_at_follower, read_committed, repeat_reads,
         },
         session::{Attempt, Batch, Class, Confirmation, Moment, Outcome, Session, Unblock},
         submission::Submission,
@@ -460,15 +460,56 @@ impl Engine {
                 let job = Job::new(Source::Client(client), session.block.clone());
                 return self.run_job(turn, job, budget);
             }
-            _ => return self.begin_at_follower(client, class),
+            _ => return self.begin_at_follower(turn, client, class, budget),
         }
         // A local read may have started KEYS, or found that it needs another kind of attempt.
         self.wants_turn |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
     }
 
-    /// Asks for a read index, or forwards the batch to the leader.
+    /// Runs a read at once if this follower holds a lease, and no unapplied entry affects it (L26). Returns whether it
+    /// has done so.
+    fn read_leased(
+        &mut self,
+        turn: &mut Turn<'_>,
+        client: LinkId,
+        class: Class,
+        budget: &mut Budget,
+    ) -> bool {
+        let (session, log) = (self.sessions.open(client), &mut self.log);
+        let is_read = session.may_read_at_follower() && !session.is_fenced;
+        if !(is_read && log.raft.use_follower_lease(turn.now.mono) && log.has_all_keys()) {
+            return false;
+        }
+        let Some(in_flight) = self.leased.in_flight(&log.raft, log.committed().index, turn.tables)
+        else {
+            return false;
+        };
+        let in_flight = Some(in_flight).filter(|changes| !changes.is_empty(turn.tables));
+        let reads_all = matches!(class, Class::Keys | Class::Scan | Class::Search);
+        if (reads_all && in_flight.is_some())
+            || !read_at_follower(session, turn, in_flight, &mut self.lua, &log.limits)
+        {
+            return false;
+        }
+        reached(Hook::LeasedRead);
+        budget.add(&session.replies, 0);
+        self.leased.answered += session.replies.len() as u64;
+        self.wants_turn |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
+        true
+    }
+
+    /// Reads under a lease, asks for a read index, or forwards the batch to the leader.
     #[inline]
-    fn begin_at_follower(&mut self, client: LinkId, class: Class) {
+    fn begin_at_follower(
+        &mut self,
+        turn: &mut Turn<'_>,
+        client: LinkId,
+        class: Class,
+        budget: &mut Budget,
+    ) {
+        if self.log.timing.has_follower_leases && self.read_leased(turn, client, class, budget) {
+            return;
+        }
         let (session, log) = (self.sessions.open(client), &mut self.log);
         // A follower that is behind can't wait for its own log to deliver the replies.
         let is_behind = !log.has_all_keys()

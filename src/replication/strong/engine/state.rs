@@ -1,7 +1,9 @@
 //! The parts of the engine, the order in which a turn runs them, and what the node asks about them.
 
+use std::collections::BTreeMap;
+
 use crate::{
-    client::sessions::Sessions,
+    client::{leased::LeasedReads, sessions::Sessions},
     digests::Digests,
     format::notes::Note,
     leader::{slow_commands::SlowCommands, state::Leader},
@@ -59,6 +61,7 @@ pub struct Engine {
     pub(super) postponed_refusal: Option<(NodeId, u64)>,
     pub(super) progress: ProgressSignal,
     pub(super) sessions: Sessions,
+    pub(super) leased: LeasedReads,
     /// Present while this node leads, as of the last call of [`Engine::follow_role`].
     pub(super) leader: Option<Box<Leader>>,
     pub(super) shard: Shard,
@@ -115,6 +118,7 @@ impl Engine {
             postponed_refusal: None,
             progress: ProgressSignal::default(),
             sessions: Sessions::new(timing.request),
+            leased: LeasedReads::default(),
             leader: None,
             shard: Shard::default(),
             post: Post::default(),
@@ -193,6 +197,18 @@ impl Engine {
     /// See [`Raft::learn_configuration`].
     pub fn learn_configuration(&mut self, configuration: &Configuration) {
         self.log.raft.learn_configuration(configuration);
+    }
+
+    /// See [`Raft::set_priorities`].
+    pub fn set_priorities(&mut self, priorities: BTreeMap<NodeId, i32>) {
+        self.log.raft.set_priorities(priorities);
+    }
+
+    /// Sets the members whose protocol has [`crate::FOLLOWER_LEASES`].
+    pub const fn set_leasing_members(&mut self, members: Votes) {
+        if self.log.timing.has_follower_leases {
+            self.log.raft.set_lease_partners(members);
+        }
     }
 
     /// Sets whether the initial import is not done, and this node neither has keys nor has lost any. Its empty tables
@@ -731,6 +747,11 @@ impl Engine {
     /// Returns the number of elections that this node has started, not counting pre-votes.
     pub const fn elections(&self) -> u64 {
         self.elections.count()
+    }
+
+    /// Returns the number of requests that this node has answered under a lease as a follower.
+    pub const fn leased_reads(&self) -> u64 {
+        self.leased.answered
     }
 
     pub const fn digests(&self) -> &Digests {

@@ -14,7 +14,7 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
-    time::Now,
+    time::{Millis, Now},
 };
 use raft::DataLoss;
 
@@ -102,7 +102,28 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
         .chain([horizon::blocked_problem(node)])
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
+        .chain([zone_problem(node), lease_problem(node)])
         .flatten()
+}
+
+fn zone_problem(node: &Node) -> Option<(Kind, String)> {
+    let configuration = node.members.configuration();
+    let (zone, count) = node.directory.placements.vital_zone(configuration)?;
+    let text = format!(
+        "{count} of {} voters are in the zone {zone}, so no majority is left without it; spread them over three zones",
+        configuration.voters().count()
+    );
+    Some((Kind::ZoneHasMajority, text))
+}
+
+fn lease_problem(node: &Node) -> Option<(Kind, String)> {
+    /// A new leader or a restart of a member interrupts the lease for far less than this.
+    const TOLERATED: Millis = Millis(5000);
+    let text = "this node can't keep its lease, so its reads ask the leader; give all nodes a follower-lease of at \
+                least five times the round trip plus the time of a disk sync";
+    let has_lapsed =
+        node.raft().follower_lease_unsteady_for() >= TOLERATED && node.strong.is_serving();
+    has_lapsed.then(|| (Kind::LeaseLapses, text.to_owned()))
 }
 
 fn damage_problem(node: &Node, now: Now) -> Option<(Kind, String)> {

@@ -141,6 +141,9 @@ pub(super) fn server(node: Process<'_>, now: Now, speaks_cluster: bool, text: &m
     line(text, format_args!("server_time_usec:{}", clock.shown_ms(now.mono) * 1000));
     line(text, format_args!("uptime_in_seconds:{uptime}"));
     line(text, format_args!("uptime_in_days:{}", uptime / (24 * 60 * 60)));
+    if let Some(zone) = node.monitoring.observer.settings.zone.name() {
+        line(text, format_args!("availability_zone:{zone}"));
+    }
     line(text, format_args!("node:{me}"));
     line(text, format_args!("cluster_id:{cluster:016x}"));
     if let Some(identity) = node.cluster.identity() {
@@ -516,6 +519,7 @@ fn log(node: &Node, text: &mut String) {
     line(text, format_args!("commit_index:{}", strong.raft().leader_commit().0));
     line(text, format_args!("applied_index:{}", strong.applied().index.0));
     line(text, format_args!("read_lease:{}", read_lease(node)));
+    line(text, format_args!("leased_reads:{}", strong.leased_reads()));
     line(text, format_args!("election_embargo_ms:{}", strong.raft().embargo().0));
 }
 

@@ -28,7 +28,10 @@ fn own_slots(node: &Node) -> u32 {
 
 /// Returns the state of this node's read lease: `off` without the setting, otherwise `held` or `not_held`.
 pub(super) fn read_lease(node: &Node) -> &'static str {
-    match (node.setup.timing.lease.0, node.strong.raft().holds_lease()) {
+    match (
+        node.setup.timing.lease.0,
+        node.raft().holds_lease() || node.raft().holds_follower_lease(),
+    ) {
         (0, _) => "off",
         (_, true) => "held",
         (_, false) => "not_held",

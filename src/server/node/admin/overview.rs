@@ -9,7 +9,7 @@ use crate::{
     Node, capacity,
     monitoring::{
         bulletin::{
-            Bulletin, Details, HAS_DETAILS, PROBLEMS_MAX, ReportedLag, ReportedProblem,
+            Bulletin, Details, HAS_DETAILS, MemberZone, PROBLEMS_MAX, ReportedLag, ReportedProblem,
             TEXT_SIZE_MAX, Vitals,
         },
         histogram::Histogram,
@@ -21,13 +21,14 @@ use crate::{
 use base::{members::MemberAddress, time::Now};
 
 /// The problems that are about other nodes, and that every node therefore finds by itself.
-const ABOUT_OTHERS: [Kind; 6] = [
+const ABOUT_OTHERS: [Kind; 7] = [
     Kind::MemberDown,
     Kind::MemberStalled,
     Kind::ShardDown,
     Kind::ShardMemberDown,
     Kind::ShardBehind,
     Kind::MoveStuck,
+    Kind::ZoneHasMajority,
 ];
 
 /// Returns the bulletin of this node, given its rate and latencies since the previous one.
@@ -68,6 +69,11 @@ fn own_details(node: &Node, now: Now) -> Details {
         (node.members.address(peer.id).clone(), lag)
     });
     Details {
+        zone: node
+            .settings()
+            .zone
+            .name()
+            .map(|name| MemberZone { member: node.members.me(), name: name.to_owned() }),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         started_ms: stats.started_ms,
         data_bytes: capacity::counted(node.databases()),

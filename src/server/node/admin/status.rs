@@ -159,7 +159,8 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     ));
     for member in members.ids() {
         let what = describe_member(node, now, member);
-        line(format_args!("member     {member} {}: {what}", members.name(member)));
+        let placement = node.directory.placements.get(member);
+        line(format_args!("member     {member} {}: {what}{placement}", members.name(member)));
     }
     text
 }
@@ -179,7 +180,14 @@ fn describe_member(node: &Node, now: Now, member: NodeId) -> String {
 fn lease(node: &Node) -> Option<String> {
     let (raft, Millis(duration)) = (node.strong.raft(), node.setup.timing.lease);
     match raft.embargo().0 {
-        _ if raft.holds_lease() => Some(format!("{duration} ms, held: reads ask no follower")),
+        _ if raft.holds_lease() => {
+            let holders = node.members.peers().filter(|id| raft.lease_holders().contains(*id));
+            let names = Vec::from_iter(holders.map(|id| node.members.name(id))).join(", ");
+            let others =
+                if names.is_empty() { names } else { format!("; writes wait for {names}") };
+            Some(format!("{duration} ms, held: reads ask no follower{others}"))
+        }
+        _ if raft.holds_follower_lease() => Some("held: reads do not ask the leader".to_owned()),
         _ if raft.leads().is_some() && duration > 0 && !raft.is_sole_voter() => {
             Some(format!("{duration} ms, not held: reads ask a follower"))
         }

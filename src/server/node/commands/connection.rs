@@ -70,7 +70,7 @@ impl<'a> Hello<'a> {
         self,
         connection: &mut Connection,
         says_redis: bool,
-        role: &str,
+        (role, zone): (&str, Option<&str>),
         reply: Reply<'_, '_>,
     ) {
         connection.resp3 = self.is_resp3.unwrap_or(connection.resp3);
@@ -82,7 +82,7 @@ impl<'a> Hello<'a> {
         }
         let server = if says_redis { "redis" } else { "quorate" };
         let mode = if connection.speaks_cluster() { "cluster" } else { "standalone" };
-        reply.map(7);
+        reply.map(7 + zone.iter().len());
         for word in ["server", server, "version", REDIS_VERSION] {
             reply.bulk(word.as_bytes());
         }
@@ -94,6 +94,10 @@ impl<'a> Hello<'a> {
             reply.bulk(word.as_bytes());
         }
         reply.array(0);
+        if let Some(zone) = zone {
+            reply.bulk(b"availability_zone");
+            reply.bulk(zone.as_bytes());
+        }
     }
 }
 
@@ -116,8 +120,8 @@ pub(super) fn hello<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_
         return fail(refusal, reply);
     }
     let role = if replication::own_role(call) == Role::Master { "master" } else { "replica" };
-    let says_redis = call.node.settings().says_redis;
-    hello.apply(call.connection(), says_redis, role, reply);
+    let (says_redis, zone) = (call.node.settings().says_redis, call.node.settings().zone);
+    hello.apply(call.connection(), says_redis, (role, zone.name()), reply);
     Ok(())
 }
 
@@ -165,11 +169,13 @@ pub(super) fn proto<'a>(
     ok(reply)
 }
 
-/// READONLY. On the cluster port it has an effect only at a replica, as in Redis Cluster.
+/// READONLY. On the cluster port it has an effect only at a replica, as in Redis Cluster. Cluster clients send it
+/// whenever they read from a replica, so with leases for followers it has none there.
 pub(super) fn read_only<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let is_replica = call.node.cluster_port.as_deref().is_some_and(ClusterPort::is_replica);
+    let may_be_stale = is_replica && !call.node.setup.timing.has_follower_leases;
     let connection = call.connection();
-    connection.readonly = !connection.speaks_cluster() || is_replica;
+    connection.readonly = !connection.speaks_cluster() || may_be_stale;
     ok(reply)
 }
 

@@ -61,7 +61,7 @@ where
             }
             ("hello", _) => match connection::Hello::parse(args)? {
                 hello if hello.login.is_none() => {
-                    hello.apply(self.connection, false, "master", reply)
+                    hello.apply(self.connection, false, ("master", None), reply)
                 }
                 _ => reply.error(self.refusal),
             },

@@ -267,6 +267,7 @@ impl Node {
         self.clients.table.follow(&settings, &self.setup.limits);
         self.capacity.eviction.is_asked = true;
         self.follow_process_limit();
+        self.follow_placement();
         self.dumps.iter_mut().for_each(|dumps| dumps.follow(&self.monitoring.observer.tuning));
     }
 

@@ -9,6 +9,7 @@ use crate::{
     capacity::tracks_usage,
     client::client_pause::PauseMode,
     peers::{Peer, hangup::Hangup},
+    placement::Placement,
     ports::directory::{ClientPort, Mode},
     wire::{
         Frame, FrameStep, answers, horizon, identities, membership, opening, questions, stream,
@@ -188,6 +189,10 @@ impl Node {
             ) => {
                 let client_port = ClientPort::decode(port, address).ok_or(Hangup::Unexpected)?;
                 self.directory.insert((to, incarnation), Mode::Cluster, client_port);
+            }
+            (Side::Dialed { to, .. }, Frame::Placement { incarnation, priority, zone }) => {
+                let placement = Placement::decode(priority, zone).ok_or(Hangup::Unexpected)?;
+                self.on_placement((to, incarnation), placement);
             }
             (Side::Accepted { begun: true, .. }, Frame::Address { member, address }) => {
                 let address = MemberAddress::decode(address).ok_or(Hangup::Unexpected)?;

@@ -151,6 +151,7 @@ impl Node {
         }
         let incarnation = self.replica.incarnation();
         self.directory.introduce(incarnation, |frame| self.links.send(link, frame));
+        self.introduce_placement(link, from);
         self.capacity.eviction.current.retract(from);
         let epoch = greeting.configuration.as_ref().map_or(1, |configuration| configuration.epoch);
         self.replica.with_stream(from, |stream| stream.set_epoch(epoch));
@@ -246,6 +247,7 @@ impl Node {
         self.close_all(now, duplicate);
         self.on_welcomed_anew(now, to, incarnation);
         self.directory.on_welcomed(to, incarnation, &self.members);
+        self.renew_placement(to, incarnation);
         let is_resumed = self.begin_stream(now, link, to, welcome)?;
         self.with_cluster(now, |cluster, batch, _| {
             cluster.handle_connected(to, incarnation, batch)
@@ -409,6 +411,7 @@ impl Node {
         );
         self.close_all(now, duplicate);
         self.compare_connectivity(now, from);
+        self.prefer_leader(now);
     }
 
     pub(crate) fn on_health(

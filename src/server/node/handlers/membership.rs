@@ -11,6 +11,8 @@ use crate::{
     membership::Request,
     monitoring::problems::size,
     peers::{Peer, Service},
+    placement::{HAS_PLACEMENT, Placement},
+    preference::Rival,
 };
 use base::{
     members::{Change, Configuration, Member, MemberAddress, Members, Stage, Votes},
@@ -551,5 +553,77 @@ impl Node {
             Ok(()) => reply.ok(),
             Err(failure) => reply.error(failure.error()),
         });
+    }
+}
+
+/// The members' zones and priorities, and the hand-over to a preferred member.
+impl Node {
+    /// Sends this node's placement to a caller, before the welcome.
+    pub(crate) fn introduce_placement(&mut self, link: LinkId, caller: NodeId) {
+        let frame = self.directory.placements.frame(self.members.me(), self.replica.incarnation());
+        if let Some(frame) = frame.filter(|_| self.cluster.shares_protocol(caller, HAS_PLACEMENT)) {
+            self.links.send(link, &frame);
+        }
+    }
+
+    /// Tells the peers if the settings have changed this node's placement.
+    pub(crate) fn follow_placement(&mut self) {
+        let (me, incarnation) = (self.members.me(), self.replica.incarnation());
+        if !self.on_placement((me, incarnation), Placement::of(self.settings())) {
+            return;
+        }
+        let frame = self.directory.placements.frame(me, incarnation);
+        for peer in self
+            .peers
+            .iter_mut()
+            .filter(|peer| self.cluster.shares_protocol(peer.id, HAS_PLACEMENT))
+        {
+            frame.iter().for_each(|frame| peer.say(frame));
+        }
+    }
+
+    /// Records a member's placement. Returns whether it has changed.
+    pub(crate) fn on_placement(&mut self, from: (NodeId, u64), placement: Placement) -> bool {
+        let has_changed = self.directory.placements.set(from, placement);
+        if has_changed {
+            self.strong.set_priorities(self.directory.placements.priorities());
+            self.preference.restart(from.0);
+        }
+        has_changed
+    }
+
+    /// Called on the welcome of a peer, which has been unreachable until now.
+    pub(crate) fn renew_placement(&mut self, from: NodeId, incarnation: u64) {
+        self.directory.placements.on_welcomed(from, incarnation, &self.members);
+        self.strong.set_priorities(self.directory.placements.priorities());
+        self.preference.restart(from);
+    }
+
+    /// In a leader: hands over to a member with a higher priority, if it is time for that.
+    pub(crate) fn prefer_leader(&mut self, now: Now) {
+        let (raft, me) = (self.strong.raft(), self.members.me());
+        let Some(term) = raft.leads() else { return };
+        let priority = |id| self.directory.placements.get(id).priority;
+        let rival = |peer: &Peer| {
+            let is_healthy = peer.links.is_live()
+                && peer.health.is_healthy()
+                && raft.is_fit(peer.id)
+                && self.peers.is_as_connected(now.mono, peer);
+            Rival { id: peer.id, priority: priority(peer.id), is_healthy }
+        };
+        let rivals = Vec::from_iter(
+            self.peers.iter().filter(|peer| priority(peer.id) > priority(me)).map(rival),
+        );
+        let may_begin = !self.members.configuration().is_changing() && !raft.is_transferring();
+        if let Some(to) = self.preference.poll(now.mono, (me, term), &rivals, raft.last_transfer())
+            && may_begin
+            && self.strong.hand_over(now.mono, to)
+        {
+            self.preference.on_attempt(now.mono);
+            tracing::info!(
+                to = self.members.name(to),
+                "this node hands over to a member with a higher leader-priority"
+            );
+        }
     }
 }

@@ -14,7 +14,7 @@ use leaderless::Stream;
 use log::{Batch, Entry, Seq};
 use net::wire::Frame;
 use raft::DataLoss;
-use strong::{COMPARES_TERMS, MERGES_LOGS, Participant};
+use strong::{COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, Participant};
 
 /// The cluster's inputs and outputs.
 impl Node {
@@ -34,6 +34,8 @@ impl Node {
         }
         let compares_terms = |id: &NodeId| self.cluster.shares_protocol(*id, COMPARES_TERMS);
         self.strong.set_comparing_members(self.members.peers().filter(compares_terms).collect());
+        let leases = |id: &NodeId| self.cluster.shares_protocol(*id, FOLLOWER_LEASES);
+        self.strong.set_leasing_members(self.members.peers().filter(leases).collect());
         self.replica.set_known_losses(self.cluster.known_losses());
         while let Some(output) = self.cluster.poll_output() {
             self.on_cluster_output(now, output);

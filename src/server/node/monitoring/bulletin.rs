@@ -5,16 +5,18 @@ use super::histogram::Histogram;
 use base::{
     members::{MEMBERS_MAX, MemberAddress},
     protocol::Protocol,
+    record::NodeId,
 };
-use net::encoding::{Counted, Plain, Repeated, Utf8, skip};
+use data::command::parameters::ZONE_SIZE_MAX;
+use net::encoding::{Body, Counted, Encoding, Fields, Plain, Repeated, Utf8, skip};
 
 /// Maximum number of problems that a node reports, and maximum bytes of the text of each.
 pub(crate) const PROBLEMS_MAX: usize = 8;
 pub(crate) const TEXT_SIZE_MAX: usize = 1024;
 /// The first version of the protocol that has [`Details`].
 pub(crate) const HAS_DETAILS: Protocol = Protocol(21);
-/// Precedes the details. Vitals without them begin with the size of an address, which is never this large.
-const DETAILS_MARKER: u16 = u16::MAX;
+/// Precedes an optional field. The field after that one begins with a size, which is never this large.
+const MARKER: u16 = u16::MAX;
 
 net::messages! {
     /// A node's report to its peers about itself, or to the nodes of other shards about its whole shard.
@@ -42,6 +44,7 @@ net::messages! {
     /// The release and the memory of a node, and what it knows of the lag of its peers.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(crate) struct Details {
+        pub(crate) zone: Option<MemberZone> as Marked,
         pub(crate) version: String as Utf8<TEXT_SIZE_MAX>,
         /// When the node started, in Unix milliseconds.
         pub(crate) started_ms: u64,
@@ -50,6 +53,13 @@ net::messages! {
         pub(crate) resident_bytes: Option<u64>,
         /// A leader lists all connected peers, and another node those that lack some of its writes.
         pub(crate) lags: Vec<(MemberAddress, ReportedLag)> as Counted,
+    }
+
+    /// The `availability-zone` of a member, for the cluster clients of other shards.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(crate) struct MemberZone {
+        pub(crate) member: NodeId,
+        pub(crate) name: String as Utf8<ZONE_SIZE_MAX>,
     }
 
     /// What a member lacks of the Raft log, and of the writes to databases 1 and 2.
@@ -73,6 +83,10 @@ net::messages! {
 }
 
 impl Bulletin {
+    pub(crate) fn zones(&self) -> impl Iterator<Item = &MemberZone> {
+        self.nodes.iter().filter_map(|vitals| vitals.details.as_ref()?.zone.as_ref())
+    }
+
     /// Returns the bulletin as nodes before [`HAS_DETAILS`] can read it.
     pub(crate) fn without_details(&self) -> Self {
         let mut bulletin = self.clone();
@@ -95,16 +109,20 @@ impl ReportedLag {
     }
 }
 
-/// Details that take no bytes if they are absent.
+/// An optional field that takes no bytes if it is absent.
 struct Marked;
 
-net::encodings! {
-    Option<Details> as Marked:
-        |details, out| match details {
-            Some(details) => Plain::write(details, out.u16(DETAILS_MARKER)),
-            None => out,
-        },
-        |fields| if skip(fields, DETAILS_MARKER) { Plain::read(fields).map(Some) } else { Some(None) };
+impl<'a, T> Encoding<'a, Option<T>> for Marked
+where
+    Plain: Encoding<'a, T>,
+{
+    fn write<'o>(field: &Option<T>, out: Body<'o>) -> Body<'o> {
+        field.iter().fold(out, |out, field| Plain::write(field, out.u16(MARKER)))
+    }
+
+    fn read(fields: &mut Fields<'a>) -> Option<Option<T>> {
+        if skip::<u16>(fields, MARKER) { Plain::read(fields).map(Some) } else { Some(None) }
+    }
 }
 
 #[cfg(test)]
@@ -126,6 +144,7 @@ impl Bulletin {
         let vitals = &mut self.nodes[0];
         let lag = ReportedLag { entries, bytes, ms: 5, is_catching_up: false };
         vitals.details = Some(Details {
+            zone: None,
             version: "1".into(),
             started_ms: 6,
             data_bytes: 7,

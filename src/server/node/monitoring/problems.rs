@@ -45,11 +45,13 @@ pub(crate) enum Kind {
     DataDamaged,
     MemberDiverged,
     CatchUpBlocked,
+    ZoneHasMajority,
+    LeaseLapses,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 38] = [
+    pub(crate) const NAMES: [&str; 40] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -88,6 +90,8 @@ impl Kind {
         "data_damaged",
         "member_diverged",
         "catch_up_blocked",
+        "zone_has_majority",
+        "lease_lapses",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -104,6 +108,8 @@ impl Kind {
             Self::MemberDiverged => Some("diverged"),
             Self::CatchingUp | Self::KeysDiffer => Some("copy"),
             Self::NoLeader => Some("outage"),
+            Self::ZoneHasMajority => Some("zones"),
+            Self::LeaseLapses => Some("lease"),
             Self::DatabasesDiffer | Self::DatabaseRefusals => Some("databases"),
             Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
                 Some("shards")

@@ -291,9 +291,19 @@ impl Peers {
             && !self.quorums.is_met(self.voting().without(held_up.map(|peer| peer.id).collect()))
     }
 
-    /// Whether `candidate` could serve all members that this node can serve as the leader, and at least one more. That
-    /// takes a link in each direction.
+    /// Whether `candidate` could serve all members that this node can serve as the leader.
+    pub(crate) fn is_as_connected(&self, now: Instant, candidate: &Peer) -> bool {
+        self.gained_by(now, candidate).is_some()
+    }
+
+    /// Like [`Peers::is_as_connected`], and it could serve at least one more.
     pub(crate) fn is_better_connected(&self, now: Instant, candidate: &Peer) -> bool {
+        self.gained_by(now, candidate).is_some_and(|gained| gained.count() > 0)
+    }
+
+    /// Returns the members that only `candidate` could serve as the leader, or `None` if there is one that only this
+    /// node can. Serving takes a link in each direction.
+    fn gained_by(&self, now: Instant, candidate: &Peer) -> Option<Votes> {
         let misses = |peer: &Peer, id| {
             peer.health.received.is_some_and(|health| health.unreached.contains(id))
         };
@@ -309,7 +319,7 @@ impl Peers {
                 its.add(peer.id);
             }
         }
-        its != own && its.includes(own) && !misses(candidate, self.me)
+        (its.includes(own) && !misses(candidate, self.me)).then(|| its.without(own))
     }
 
     /// Returns the numbers of reachable voters, of all voters and of voters needed: see [`Quorums::tally`]. `votes` is

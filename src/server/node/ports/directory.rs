@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::wire::{Contact, Frame};
+use crate::{
+    placement::Placements,
+    wire::{Contact, Frame},
+};
 use base::{
     members::{MemberAddress, Members},
     record::NodeId,
@@ -44,6 +47,7 @@ pub(crate) struct Directory {
     pub(crate) followers_are_replicas: bool,
     /// By peer and mode: the incarnation that sent the advertisement, and the advertisement itself.
     peers: BTreeMap<(NodeId, Mode), (u64, ClientPort)>,
+    pub(crate) placements: Placements,
 }
 
 impl Directory {

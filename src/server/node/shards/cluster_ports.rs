@@ -1,6 +1,7 @@
 //! The addresses that shards advertise to clients in cluster mode.
 
 use crate::{
+    monitoring::bulletin::MemberZone,
     ports::cluster::{Peer, Shard},
     wire::Contact,
 };
@@ -46,9 +47,13 @@ fn decode_contacts(list: &[u8]) -> Option<Vec<Contact>> {
 impl ClusterPorts {
     /// Returns the shard for replies to CLUSTER, without its slots. If `is_led` is false, the reported leader has
     /// become unreachable.
-    pub(super) fn shard(&self, is_led: bool) -> Shard {
+    pub(super) fn shard(&self, is_led: bool, zones: &[MemberZone]) -> Shard {
         let peer = |(at, contact): (usize, &Contact)| Peer {
             contact: contact.clone(),
+            zone: zones
+                .iter()
+                .find(|zone| zone.member == contact.member)
+                .map(|zone| zone.name.clone()),
             is_reachable: at < self.reached.into()
                 && (is_led || Some(contact.member) != self.leader),
         };

@@ -330,6 +330,7 @@ impl Shards {
                 if bulletin.nodes.iter().all(|vitals| vitals.details.is_none()) {
                     shard_link.ask(&Question::Details);
                 }
+                shard_link.zones = bulletin.zones().cloned().collect();
                 self.bulletins.insert(shard, bulletin);
             }
             Answer::Keepalive => {

@@ -8,7 +8,7 @@ use super::{
     message::{LONG_SIZE, Question, Stamps, State},
     rollback_state::Finding,
 };
-use crate::{LinkId, ports::cluster};
+use crate::{LinkId, monitoring::bulletin::MemberZone, ports::cluster};
 use base::{
     deadlines::Deadlines,
     limits::Timing,
@@ -45,6 +45,8 @@ pub(super) struct ShardLink {
     pub(super) has_had_slots: Option<bool>,
     /// Why TLS with one of the shard's members has failed, if it has since a leader was last reached.
     pub(super) refusal: Option<String>,
+    /// The zones of the members, as of the shard's last bulletin.
+    pub(super) zones: Vec<MemberZone>,
     pub(super) finding: Finding,
     pending: BTreeMap<u64, PendingBatch>,
     last_number: u64,
@@ -134,6 +136,7 @@ impl ShardLink {
             stamps: Stamps::default(),
             has_had_slots: None,
             refusal: None,
+            zones: Vec::new(),
             finding: Finding::default(),
             pending: BTreeMap::new(),
             last_number: 0,
@@ -204,7 +207,7 @@ impl ShardLink {
 
     /// Returns the shard as shown to clients in cluster mode, or `None` if it has no cluster port.
     pub(super) fn for_clients(&self) -> Option<cluster::Shard> {
-        Some(self.state.as_ref()?.cluster_ports.shard(self.leader.is_some()))
+        Some(self.state.as_ref()?.cluster_ports.shard(self.leader.is_some(), &self.zones))
             .filter(|shard| !shard.nodes.is_empty())
     }
 

@@ -4,12 +4,14 @@
 //! node, and those that have no effect ([`tuning`]). Any other name is unknown.
 
 mod history_size;
+mod placement;
 mod settings;
 pub(super) mod values;
 
 use std::{fmt, net::SocketAddr, path::Path};
 
 pub use history_size::HistorySize;
+pub use placement::{ZONE_SIZE_MAX, Zone, from_replica_priority, to_replica_priority};
 pub use settings::{SETTINGS, SettingSpec, Settings, TCP_KEEPALIVE_SECONDS, warn_if_ambiguous};
 pub use values::{NO_MEMORY_VALUE, NOT_A_SIZE, Reason, bytes};
 

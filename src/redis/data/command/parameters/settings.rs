@@ -8,7 +8,7 @@
 use std::str::FromStr;
 
 use super::{
-    HistorySize,
+    HistorySize, Zone, from_replica_priority, to_replica_priority,
     values::{self, NO_MEMORY_VALUE, NOT_A_SIZE, Reason, boolean, integer, yes_or_no},
 };
 use crate::{
@@ -194,6 +194,30 @@ settings! {
         help "Check the files for damage this often",
         details "The node spreads the reading over that time, and replaces what is damaged. 0 turns it off.",
         parse time_with_unit(text), format with_unit;
+
+    zone: Zone = Zone::NONE,
+        config "availability-zone", flag "availability-zone" "NAME",
+        help "Name the zone of this node",
+        details "Clients can then prefer the nodes of their own zone, and the status warns if one zone has too many \
+                 members.",
+        parse Zone::parse(text);
+
+    leader_priority: i32 = 0,
+        config "leader-priority", flag "leader-priority" "N",
+        help "Prefer this node as the leader",
+        details "The healthy member with the highest number leads. It may be negative, and any member can lead if it \
+                 must.",
+        parse integer(text, i64::from(i32::MIN)..=i64::from(i32::MAX));
+
+    leader_priority,
+        config "replica-priority",
+        help "The same as Redis counts it.",
+        parse from_replica_priority(text), format to_replica_priority;
+
+    leader_priority,
+        config "slave-priority",
+        help "The earlier name of `replica-priority`.",
+        parse from_replica_priority(text), format to_replica_priority;
 
     clients_max: usize = limits.clients_max,
         config "maxclients", flag "max-clients" "N",

@@ -120,14 +120,14 @@ impl Tx<'_> {
         show: impl FnOnce(Option<&[u8]>),
     ) -> Result<(), CommandError<'static>> {
         let usual = self.tables.record_of(self.db, key).filter(|record| {
-            record.expires_at_ms.is_none_or(|end| end > self.due_ms)
+            !self.is_restricted
+                && record.expires_at_ms.is_none_or(|end| end > self.due_ms)
                 && record.encoded_size() < SHARED_SIZE_MIN
         });
         let Some(Record { version, value: Some(value), is_collection: false, .. }) = usual else {
             return self.read_rare_reply(key, show);
         };
         self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(version)));
-        self.needs_leader |= self.mode == Mode::Keyless;
         (self.work, self.lookups.hits) =
             ((self.work.0 + 1, self.work.1 + value.len()), self.lookups.hits + 1);
         show(Some(value));
@@ -248,7 +248,7 @@ impl Tx<'_> {
     #[inline(always)]
     fn place(&mut self, key: Key<'_>) -> Place {
         self.work.0 += 1;
-        self.needs_leader |= self.mode == Mode::Keyless;
+        self.check_readable(key);
         let Some((found, record)) = self.tables.find_record(self.db, key) else {
             self.saw = self.saw.max(self.tables.last_change(self.db, key, None));
             return Place { found: None, is_over: false };

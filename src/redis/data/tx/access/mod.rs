@@ -15,7 +15,7 @@ use crate::{
     messages::{Audience, Events, Topics},
     store::{
         Key,
-        strong::{Change, Savepoint, StrongDb, Tables},
+        strong::{Change, InFlight, Savepoint, StrongDb, Tables},
     },
 };
 use base::{
@@ -73,6 +73,9 @@ pub struct Tx<'a> {
     audience: Option<&'a Audience>,
     pub(super) info: Option<&'a dyn NodeInfo>,
     usage: Option<&'a dyn KeyUsage>,
+    in_flight: Option<&'a InFlight>,
+    /// Whether some keys can't be read here, because of the mode or `in_flight`.
+    is_restricted: bool,
     waiters: Option<&'a mut Waiters>,
     pub(crate) may_block: bool,
     block_state: Option<&'a [u8]>,
@@ -135,6 +138,8 @@ pub struct Tx<'a> {
     pub(super) work: (usize, usize),
     /// See [`Outcome::saw`].
     saw: Version,
+    /// See [`Outcome::has_met_in_flight`].
+    has_met_in_flight: bool,
     /// See [`Outcome::expired`].
     expired: Expired,
     /// See [`Outcome::wait`].
@@ -161,6 +166,8 @@ impl<'a> Tx<'a> {
             audience: options.audience,
             info: options.info,
             usage: options.usage,
+            in_flight: options.in_flight,
+            is_restricted: options.mode == Mode::Keyless || options.in_flight.is_some(),
             waiters: options.waiters.filter(|waiters| !waiters.is_empty()),
             may_block: options.may_block,
             block_state: options.block_state,
@@ -196,6 +203,7 @@ impl<'a> Tx<'a> {
             work: (0, 0),
             // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
             saw: tables.logged_shard_state().map_or(Version::NONE, |(version, _)| *version),
+            has_met_in_flight: false,
             expired: Expired::default(),
             wait: None,
             tables,
@@ -213,6 +221,7 @@ impl<'a> Tx<'a> {
             expired: self.expired,
             has_done_enough: self.has_done_enough(),
             has_signed: self.has_signed,
+            has_met_in_flight: self.has_met_in_flight,
             wait: self.wait,
         }
     }
@@ -270,9 +279,24 @@ impl<'a> Tx<'a> {
 
     /// Returns the tables, for a command that reads all keys. Its reply then depends on every change so far.
     pub(crate) fn tables(&mut self) -> &Tables {
-        self.needs_leader |= self.mode == Mode::Keyless;
+        self.needs_leader |= self.is_restricted;
+        self.has_met_in_flight |= self.in_flight.is_some();
         self.saw = self.tables.version();
         self.tables
+    }
+
+    /// Stops the running request if it can't read this key here.
+    #[inline(always)]
+    fn check_readable(&mut self, key: Key<'_>) {
+        if self.is_restricted {
+            self.check_restricted(key);
+        }
+    }
+
+    #[inline(never)]
+    fn check_restricted(&mut self, key: Key<'_>) {
+        self.has_met_in_flight |= self.in_flight.is_some_and(|it| it.touches(key, self.tables));
+        self.needs_leader |= self.has_met_in_flight || self.mode == Mode::Keyless;
     }
 
     /// Records that a command has processed `keys` keys and `bytes` bytes, which decides when the turn ends. Work that

@@ -3,7 +3,7 @@
 use crate::{
     command::usage::KeyUsage,
     messages::{Audience, Events},
-    store::strong::{StrongDb, Tables},
+    store::strong::{InFlight, StrongDb, Tables},
     tx::{
         headroom::Headroom,
         waiters::{Wait, Waiters},
@@ -34,6 +34,8 @@ pub struct Options<'a> {
     pub info: Option<&'a dyn NodeInfo>,
     /// What the node knows about the usage of keys. Without it, none is tracked.
     pub usage: Option<&'a dyn KeyUsage>,
+    /// At a follower with a lease: the changes that it has yet to apply. A request that they affect stops (L26).
+    pub in_flight: Option<&'a InFlight>,
     /// The blocked clients, whose keys are marked as ready when they change.
     pub waiters: Option<&'a mut Waiters>,
     /// Whether a blocking command may block. Otherwise it replies as if it had timed out.
@@ -75,6 +77,7 @@ impl Options<'_> {
             audience: None,
             info: None,
             usage: None,
+            in_flight: None,
             waiters: None,
             may_block: true,
             block_state: None,
@@ -102,6 +105,8 @@ pub struct Outcome {
     pub has_done_enough: bool,
     /// Whether the changes may contain a [`Flush`](crate::audit::Flush) note.
     pub has_signed: bool,
+    /// Whether the last request has stopped because of [`Options::in_flight`].
+    pub has_met_in_flight: bool,
     /// What the last request waits for, if it has blocked.
     pub wait: Option<Wait>,
 }
@@ -126,7 +131,7 @@ impl std::ops::AddAssign for Expired {
 pub enum Mode {
     /// On this node's own data, whatever the leader has. An expired key counts as absent.
     Copy,
-    /// At a follower that has reached its read index. Only the leader can expire a key (L9).
+    /// At a follower that has reached its read index, or holds a lease. Only the leader can expire a key (L9).
     Follower,
     /// On any node, as long as the request touches no key.
     Keyless,

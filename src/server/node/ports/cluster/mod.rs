@@ -123,6 +123,7 @@ impl ClusterPort {
         let peer = |member| Peer {
             contact: directory.contact(member, Mode::Cluster, members),
             is_reachable: member == members.me() || in_reach.contains(member),
+            zone: directory.placements.get(member).zone.name().map(str::to_owned),
         };
         let nodes = members.ids().filter(has_port).map(peer).collect();
         Shard { id: members.cluster_id(), slots: Vec::new(), epoch: term, leader, nodes }

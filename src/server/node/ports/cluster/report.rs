@@ -133,7 +133,8 @@ impl Report<'_> {
                 reply.bulk(node.contact.host(self.reached).as_bytes());
                 reply.integer(node.contact.address.port().into());
                 reply.bulk(shard.id_of(node).as_bytes());
-                reply.map(0);
+                reply.map(node.zone.iter().len());
+                write_zone(node, reply);
             }
         }
     }
@@ -163,7 +164,7 @@ impl Report<'_> {
         let texts =
             [("id", &*id), ("ip", &host), ("endpoint", &host), ("role", role), ("health", health)];
         let numbers = [("port", node.contact.address.port()), ("replication-offset", 0)];
-        reply.map(texts.len() + numbers.len());
+        reply.map(texts.len() + numbers.len() + node.zone.iter().len());
         for (name, text) in texts {
             reply.bulk(name.as_bytes());
             reply.bulk(text.as_bytes());
@@ -172,5 +173,14 @@ impl Report<'_> {
             reply.bulk(name.as_bytes());
             reply.integer(number.into());
         }
+        write_zone(node, reply);
+    }
+}
+
+/// Writes the field of a map that names a node's zone, if it has one.
+fn write_zone(node: &Peer, reply: &mut ReplyWriter<'_>) {
+    if let Some(zone) = &node.zone {
+        reply.bulk(b"availability-zone");
+        reply.bulk(zone.as_bytes());
     }
 }

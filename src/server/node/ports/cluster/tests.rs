@@ -16,7 +16,7 @@ fn shard(id: u64, host: &str, slots: &[RangeInclusive<u32>]) -> Shard {
     let node = |member: u16| {
         let address = MemberAddress::parse(&format!("{host}{member}:700{member}")).expect("valid");
         let contact = Contact { member: NodeId(member), address, is_advertised: false };
-        Peer { contact, is_reachable: true }
+        Peer { contact, is_reachable: true, zone: None }
     };
     let nodes = vec![node(0), node(1)];
     Shard { id, slots: slots.to_vec(), epoch: id, leader: Some(NodeId(1)), nodes }

@@ -32,6 +32,7 @@ pub(crate) struct Shard {
 pub(crate) struct Peer {
     pub(crate) contact: Contact,
     pub(crate) is_reachable: bool,
+    pub(crate) zone: Option<String>,
 }
 
 impl Topology {

@@ -16,6 +16,7 @@ use base::{
     record::NodeId,
 };
 use data::command::about::REDIS_VERSION;
+use data::command::parameters::to_replica_priority;
 
 const CLOSED: &str = "IDONTKNOW this cluster takes no writes; ask a sentinel of the open one";
 const NOBODY: &str =
@@ -174,6 +175,7 @@ impl Report<'_> {
             let is_up =
                 leader.is_some() && (member == self.members.me() || in_reach.contains(member));
             let (host, port) = self.address(member);
+            let priority = to_replica_priority(self.directory.placements.get(member).priority);
             let fields = [
                 ("name", &*self.replica_name(member)),
                 ("ip", &host),
@@ -184,7 +186,7 @@ impl Report<'_> {
                 ("master-link-status", if is_up { "ok" } else { "err" }),
                 ("master-host", &master_host),
                 ("master-port", &master_port.to_string()),
-                ("slave-priority", "100"),
+                ("slave-priority", &priority.to_string()),
                 ("slave-repl-offset", "0"),
             ];
             write_fields(&fields, reply);

@@ -1,0 +1,33 @@
+//! A follower's requests for a grant, as its leader sees them.
+
+use crate::{entry::Index, local::Local, timer::Timer};
+use base::time::{Instant, Millis};
+
+/// A follower is too slow for a grant if an acknowledgement takes longer than the lease divided by this.
+const SLOW_PART: u64 = 4;
+/// A follower that was too slow gets no grant for this many times the lease.
+const SLOW_PAUSE: u64 = 10;
+
+/// The next request, and whether the follower keeps up with the leader's log.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct GrantRequests {
+    /// The request that is answered at the end of this turn.
+    pub(crate) pending: Option<Instant>,
+    /// The end of the leader's log at an earlier request, and when that request arrived.
+    awaited: (Index, Timer),
+    paused_until: Timer,
+}
+
+impl GrantRequests {
+    /// Whether a follower with the log up to `matched` has not been too slow lately. The commit index would not show
+    /// that, because it waits for the holders.
+    pub(crate) fn keeps_up(&mut self, local: &Local, matched: Index) -> bool {
+        let (clock, (index, since)) = (local.clock.0, self.awaited);
+        if index <= matched {
+            self.awaited = (local.log.last().index, Timer(clock));
+        } else if since.0 + Millis(local.lease.0 / SLOW_PART) <= clock {
+            self.paused_until = Timer(clock + Millis(local.lease.0 * SLOW_PAUSE));
+        }
+        self.paused_until.0 <= clock
+    }
+}
