@@ -3,6 +3,7 @@
 mod access;
 mod acl_files;
 mod audit;
+mod background;
 mod bounded;
 mod busy_deadlines;
 mod busy_members;

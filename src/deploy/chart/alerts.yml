@@ -197,6 +197,22 @@ groups:
           summary: "The ACL file of {{ $labels.instance }} is not the one in force"
           runbook: docs/operate/security.md#keep-users-in-a-file
 
+      - alert: QuorateZoneHasMajority
+        expr: max by (job) (quorate_problem{problem="zone_has_majority"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The loss of one zone would stop {{ $labels.job }}"
+          runbook: docs/operate/zones.md#what-a-layout-survives
+
+      - alert: QuorateLeaseLapses
+        expr: quorate_problem{problem="lease_lapses"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not keep its lease, so its reads take a round trip"
+          runbook: docs/operate/zones.md#reads-without-a-round-trip
+
       - alert: QuorateIndexFailed
         expr: quorate_problem{problem="index_failed"} == 1
         labels: { severity: warning }

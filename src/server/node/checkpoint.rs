@@ -4,6 +4,8 @@
 //! state that it has at some later moment. Replaying the log from the new segment supplies the rest, because records
 //! are merged by version. So no copy or pause is needed: a slice takes a fraction of a millisecond, and waits until the
 //! disk can accept it. If writes outrun the checkpoint, [`crate::pace`] slows them down.
+//!
+//! A checkpoint that can wait is queued while another member writes one, so that a majority stays fast.
 
 use crate::pace::Pace;
 use base::{
@@ -29,17 +31,25 @@ const SMALL_LOG_FACTOR: u64 = 8;
 /// During a checkpoint, the log may exceed the size at which that was due by this part of it. So the files stay below
 /// 3.2 times the size of a checkpoint.
 const OVERRUN_PART: u64 = 6;
+/// A queued checkpoint begins when the log has used this part: half of that overrun.
+const QUEUED_PART: u64 = 2 * OVERRUN_PART;
+/// The longest time in the queue.
+const QUEUED_MAX: Millis = Millis(30 * 60 * 1000);
 
 /// Minimum number of deleted bytes that triggers a checkpoint.
 const FREED_MIN: u64 = 8 * 1024 * 1024;
 
-/// The longest delay of the checkpoint after a mass deletion. Together with [`AGE_MAX`] it is less than a day.
+/// The longest delay of the checkpoint after a mass deletion. With [`AGE_MAX`] and the queue, it is under a day.
 const DELAY_MAX: Millis = Millis(3 * 60 * 60 * 1000);
 
 /// The checkpoint in progress, and facts about the last one.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Checkpoint {
     stage: Stage,
+    /// Since when the next checkpoint has waited for those of other members.
+    queued_at: Option<Instant>,
+    /// What the peers were last told.
+    reported: Activity,
     /// Bytes written so far.
     size: u64,
     /// Bytes of the last complete checkpoint.
@@ -90,6 +100,15 @@ enum Stage {
     Ending,
 }
 
+/// What a member tells the others about its checkpoint. The discriminants are part of the peer protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum Activity {
+    #[default]
+    Idle = 0,
+    Queued = 1,
+    Writing = 2,
+}
+
 /// A part of a checkpoint, for the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckpointPart<'a> {
@@ -121,10 +140,44 @@ impl Checkpoint {
         self.stage == Stage::Idle
     }
 
+    #[inline]
+    pub(crate) fn activity(&self) -> Activity {
+        match self.queued_at {
+            Some(_) => Activity::Queued,
+            None if self.is_idle() => Activity::Idle,
+            None => Activity::Writing,
+        }
+    }
+
+    /// Returns true once after each change of the [activity](Checkpoint::activity).
+    #[inline]
+    pub(crate) fn poll_changed(&mut self) -> bool {
+        let activity = self.activity();
+        std::mem::replace(&mut self.reported, activity) != activity
+    }
+
     /// Begins a checkpoint, unless one is in progress or there is no room.
     pub(crate) fn want(&mut self) {
+        self.queued_at = None;
         if self.is_idle() && !self.has_no_room {
             self.stage = Stage::Wanted;
+        }
+    }
+
+    /// Like [`Checkpoint::want`], but the checkpoint begins only with [`Checkpoint::maybe_dequeue`].
+    pub(crate) fn queue(&mut self, now: Instant) {
+        if self.is_idle() && !self.has_no_room {
+            self.queued_at.get_or_insert(now);
+        }
+    }
+
+    /// Begins a queued checkpoint if it `is_next` among those of all members, or can't wait any longer.
+    pub(crate) fn maybe_dequeue(&mut self, now: Instant, is_next: bool, logged: u64, log_min: u64) {
+        let Some(queued_at) = self.queued_at else { return };
+        let usual = self.last_size.max(log_min.saturating_mul(SMALL_LOG_FACTOR));
+        let is_log_long = self.log_size(logged).saturating_sub(usual) >= usual / QUEUED_PART;
+        if is_next || is_log_long || now >= queued_at + QUEUED_MAX {
+            self.want();
         }
     }
 
@@ -135,13 +188,13 @@ impl Checkpoint {
         }
     }
 
-    /// Starts a checkpoint if the last one is old. The log alone would be enough, but monitoring expects recent
+    /// Queues a checkpoint if the last one is old. The log alone would be enough, but monitoring expects recent
     /// checkpoints.
     pub(crate) fn keep_fresh(&mut self, now: Now, rest: Millis) {
         let age = Millis(now.wall_ms.abs_diff(self.completed_at_ms));
         self.rests = self.completed > 0 && age < rest;
         if age >= AGE_MAX && !self.is_delayed {
-            self.want();
+            self.queue(now.mono);
         }
     }
 
@@ -167,7 +220,8 @@ impl Checkpoint {
     pub(crate) fn on_begun(&mut self, size: u64, is_urgent: bool, log_min: u64) {
         (self.peak_size, self.is_urgent) = (size, is_urgent);
         let usual = self.last_size.max(size).max(log_min.saturating_mul(SMALL_LOG_FACTOR));
-        let budget = usual.saturating_sub(self.log_replaced) + usual / OVERRUN_PART;
+        let log_max = usual.saturating_add(usual / OVERRUN_PART);
+        let budget = log_max.saturating_sub(self.log_replaced).max(usual / QUEUED_PART);
         self.pace =
             if is_urgent { Pace::default() } else { Pace::new(self.logged_at, budget, size) };
     }
@@ -430,6 +484,21 @@ mod tests {
     }
 
     #[test]
+    fn a_queued_checkpoint_waits_within_limits_of_time_and_log() {
+        let (start, almost) = (Instant::ZERO, Millis(QUEUED_MAX.0 - 1));
+        for (after, is_next, logged) in
+            [(almost, true, 0), (QUEUED_MAX, false, 0), (almost, false, 1300)]
+        {
+            let mut checkpoint = Checkpoint { last_size: 1200, ..Checkpoint::default() };
+            checkpoint.queue(start);
+            checkpoint.maybe_dequeue(start + almost, false, 1299, 10);
+            assert_eq!(checkpoint.activity(), Activity::Queued);
+            checkpoint.maybe_dequeue(start + after, is_next, logged, 10);
+            assert_eq!(checkpoint.activity(), Activity::Writing);
+        }
+    }
+
+    #[test]
     fn the_delay_after_a_mass_deletion_holds_routine_checkpoints_and_is_limited() {
         let (start, size, day) = (Instant::ZERO, FREED_MIN, Millis(86_400_000));
         for (after, logged, delay) in
@@ -439,7 +508,7 @@ mod tests {
             checkpoint.recover(size, 0);
             checkpoint.follow_size(start, 0, size, day);
             checkpoint.keep_fresh(Now { mono: start, wall_ms: AGE_MAX.0 }, Millis(0));
-            assert!(checkpoint.is_idle() && !checkpoint.is_due(size, 0));
+            assert!(checkpoint.activity() == Activity::Idle && !checkpoint.is_due(size, 0));
             checkpoint.follow_size(start + after, 0, logged, delay);
             assert!(checkpoint.on_batch(Batch(1), logged));
             assert!(!checkpoint.is_delayed);

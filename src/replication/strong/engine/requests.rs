@@ -349,6 +349,9 @@ impl Engine {
         }
         let queued = self.sessions.queued().len();
         let has_requests = queued > 0 || self.has_remote_jobs();
+        if has_requests && !self.log.allowance.holds_attempts {
+            self.snapshots.on_requests(turn.now.mono);
+        }
         let mut own = if self.log.allowance.holds_attempts { 0 } else { queued };
         while self.serve_due_blocked(turn, budget) {
             let runs_remote = self.has_remote_jobs()

@@ -2,6 +2,8 @@
 //!
 //! The leader sends a snapshot of its tables. The follower drops its own keys before it loads the snapshot, so it never
 //! holds two copies. It keeps its files, and votes based on its old log, until a checkpoint of the new keys is durable.
+//!
+//! While the leader has requests, a snapshot gives way to them, unless the log that the follower needs next grows fast.
 
 use crate::{
     format::parts::{Head, SnapshotReader, SnapshotWriter},
@@ -19,6 +21,12 @@ use raft::{Index, Raft};
 const WINDOW: u64 = 4 * 1024 * 1024;
 /// Maximum number of snapshot parts sent to one follower per turn.
 const PARTS_PER_TURN: usize = 4;
+/// The leader is busy for this long after a request.
+const BUSY_FOR: Millis = Millis(5);
+/// The time between two parts while the leader is busy. A part is some 200 microseconds of work.
+const BUSY_PAUSE: Millis = Millis(1);
+/// A snapshot pauses only while it has sent this many times the bytes that were logged since it began.
+const LEAD_MIN: u64 = 4;
 /// Delay before retrying when a follower has declined a snapshot. The follower may be writing a checkpoint.
 const RETRY: Millis = Millis(200);
 
@@ -41,6 +49,18 @@ pub(crate) enum Content {
 pub(crate) struct SnapshotSends {
     all: Vec<SnapshotSend>,
     last_number: u64,
+    pauses: Pauses,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Pauses {
+    busy_until: Instant,
+    next_part_at: Instant,
+}
+
+/// Left out of the state's hash, like Raft's timers.
+impl std::hash::Hash for Pauses {
+    fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -88,6 +108,14 @@ impl SnapshotSends {
         });
     }
 
+    /// Called in a turn in which requests run.
+    #[inline]
+    pub(crate) fn on_requests(&mut self, now: Instant) {
+        if !self.all.is_empty() {
+            self.pauses.busy_until = now + BUSY_FOR;
+        }
+    }
+
     pub(crate) fn on_acknowledged(&mut self, from: NodeId, number: u64, size: u64) {
         if let Some(send) = self.of(from, number) {
             send.received = size.min(send.sent);
@@ -112,9 +140,10 @@ impl SnapshotSends {
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {
+        let next_part_at = Some(self.pauses.next_part_at);
         self.all
             .iter()
-            .filter_map(|send| if send.can_send() { Some(Instant::ZERO) } else { send.ends_at })
+            .filter_map(|send| if send.can_send() { next_part_at } else { send.ends_at })
             .min()
     }
 
@@ -127,6 +156,10 @@ impl SnapshotSends {
         post: &mut Post,
         size: usize,
     ) {
+        if self.all.is_empty() {
+            return;
+        }
+        let parts = self.parts_due(now, raft);
         self.all.retain_mut(|send| {
             if send.ends_at.is_some_and(|at| at <= now)
                 && raft.snapshot_for(send.to) == Some(send.index)
@@ -137,7 +170,7 @@ impl SnapshotSends {
             if !goes_on {
                 send.writer.abandon(tables);
             }
-            for _ in 0..PARTS_PER_TURN {
+            for _ in 0..parts {
                 if goes_on && send.can_send() {
                     post.send_with(
                         send.to,
@@ -152,6 +185,21 @@ impl SnapshotSends {
             }
             goes_on
         });
+    }
+
+    /// Returns how many parts each follower may get in this turn.
+    fn parts_due(&mut self, now: Instant, raft: &Raft) -> usize {
+        if now < self.pauses.next_part_at {
+            return 0;
+        }
+        let is_ahead = |send: &SnapshotSend| {
+            !send.can_send() || send.sent >= LEAD_MIN * raft.size_after(send.index)
+        };
+        if now >= self.pauses.busy_until || !self.all.iter().all(is_ahead) {
+            return PARTS_PER_TURN;
+        }
+        self.pauses.next_part_at = now + BUSY_PAUSE;
+        1
     }
 
     fn of(&mut self, to: NodeId, number: u64) -> Option<&mut SnapshotSend> {

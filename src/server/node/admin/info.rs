@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     Node, capacity,
+    checkpoint::Activity,
     client::client_pause::PauseMode,
     connections::Role,
     monitoring::{Monitoring, lag::Behind, lines::line},
@@ -218,7 +219,8 @@ fn snapshot(node: &Node, text: &mut String) {
         }
         None => {
             let last = (checkpoint.completed_at_ms(), checkpoint.completed());
-            (node.strong.unsaved(), !checkpoint.is_idle(), last, checkpoint.has_no_room)
+            let is_saving = checkpoint.activity() != Activity::Idle;
+            (node.strong.unsaved(), is_saving, last, checkpoint.has_no_room)
         }
     };
     line(text, format_args!("rdb_changes_since_last_save:{changes}"));
@@ -231,7 +233,9 @@ fn snapshot(node: &Node, text: &mut String) {
 fn persistence(node: &Node, _: Asker<'_>, text: &mut String) {
     let (checkpoint, group_commit) = (&node.checkpoint, &node.group_commit);
     let dumps = node.dumps.as_deref();
-    let saving = u8::from(!checkpoint.is_idle() || dumps.is_some_and(|it| it.writes().append_only));
+    let saving = u8::from(
+        checkpoint.activity() != Activity::Idle || dumps.is_some_and(|it| it.writes().append_only),
+    );
     let is_append_only = u8::from(dumps.is_none_or(|it| it.is_append_only()));
     let percent = checkpoint.percent(node.replica.store.slots());
     let space = node.capacity.disk.space;

@@ -26,7 +26,9 @@ pub(super) fn save<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
 
 /// DEBUG RELOAD and DEBUG LOADAOF only write a checkpoint.
 pub(super) fn reload<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    begin_checkpoint(call, SAVE_IN_PROGRESS)?;
+    queue_checkpoint(call, SAVE_IN_PROGRESS)?;
+    // The client waits for this checkpoint, so it does not stay in the queue.
+    call.node.checkpoint.want();
     call.wait_for(Wait::Saved(call.node.checkpoint.completed() + 1));
     ok(reply)
 }
@@ -44,7 +46,7 @@ pub(super) fn bg_save<'a>(
         check_no_snapshot(call)?;
         want_snapshot(call, None);
     } else {
-        begin_checkpoint(call, SAVE_IN_PROGRESS)?;
+        queue_checkpoint(call, SAVE_IN_PROGRESS)?;
     }
     reply.simple("Background saving started");
     Ok(())
@@ -57,7 +59,7 @@ pub(super) fn bg_rewrite_aof<'a>(
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
     require_persistence(call)?;
-    begin_checkpoint(call, "ERR Background append only file rewriting already in progress")?;
+    queue_checkpoint(call, "ERR Background append only file rewriting already in progress")?;
     want_append_only(call);
     reply.simple("Background append only file rewriting started");
     Ok(())
@@ -116,13 +118,13 @@ pub(super) fn want_append_only(call: &mut Call<'_>) {
 }
 
 /// `in_progress` is the error if a checkpoint is already being written.
-fn begin_checkpoint<'a>(call: &mut Call<'_>, in_progress: &'static str) -> Outcome<'a> {
+fn queue_checkpoint<'a>(call: &mut Call<'_>, in_progress: &'static str) -> Outcome<'a> {
     let checkpoint = &mut call.node.checkpoint;
     if !checkpoint.is_idle() {
         return Err(Fixed(in_progress));
     } else if checkpoint.has_no_room {
         return Err(Fixed("ERR the disk has no room for a checkpoint; free some space"));
     }
-    checkpoint.want();
+    checkpoint.queue(call.now.mono);
     Ok(())
 }

@@ -4,7 +4,7 @@
 use crate::{
     Action, Append, Found, LinkId, LogRead, Node,
     capacity::disk::entries_size,
-    checkpoint::CheckpointPart,
+    checkpoint::{Activity, CheckpointPart},
     dump::{self, DumpPart, Dumped, Dumps, Readiness},
     lineage,
 };
@@ -219,12 +219,29 @@ impl Node {
         self.gc.poll_unmerged()
     }
 
+    /// Queues a checkpoint that is due, begins it when it is this member's turn, and keeps the log in pace with it.
+    #[inline]
+    pub(crate) fn schedule_checkpoint(&mut self, now: Now) {
+        let (logged, limits) = (self.group_commit.logged(), &self.setup.limits);
+        self.checkpoint.keep_fresh(now, limits.checkpoint_rest);
+        if self.checkpoint.is_due(logged, limits.checkpoint_log_min) {
+            self.checkpoint.queue(now.mono);
+        }
+        if self.checkpoint.activity() == Activity::Queued {
+            let is_next = self.peers.is_next_for_checkpoint();
+            self.checkpoint.maybe_dequeue(now.mono, is_next, logged, limits.checkpoint_log_min);
+        } else if self.checkpoint.paces_log() {
+            let floor = logged + limits.checkpoint_pace_min;
+            self.checkpoint.advance_pace(now.mono, self.setup.timing.heartbeat, floor);
+        }
+        if self.checkpoint.poll_changed() {
+            self.broadcast_health();
+        }
+    }
+
     /// Returns the next batch for the log. Call this only while the disk is not writing a batch.
     pub fn poll_append(&mut self) -> Option<Append<'_>> {
         let logged = self.group_commit.logged();
-        if self.checkpoint.is_due(logged, self.setup.limits.checkpoint_log_min) {
-            self.checkpoint.want();
-        }
         self.damage.maybe_begin_repair(&mut self.checkpoint);
         let wanted = self.checkpoint.log_room(logged);
         let is_held = wanted == 0 && self.has_batch_that_can_wait();

@@ -78,11 +78,7 @@ impl Node {
     /// are.
     fn update_status(&mut self, now: Now) {
         self.monitoring.observer.on_turn(now);
-        self.checkpoint.keep_fresh(now, self.setup.limits.checkpoint_rest);
-        if self.checkpoint.paces_log() {
-            let floor = self.group_commit.logged() + self.setup.limits.checkpoint_pace_min;
-            self.checkpoint.advance_pace(now.mono, self.setup.timing.heartbeat, floor);
-        }
+        self.schedule_checkpoint(now);
         let databases = Databases::of(&self.replica.store, &self.tables);
         self.capacity.disk.watch(
             now,

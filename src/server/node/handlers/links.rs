@@ -6,9 +6,10 @@
 use crate::{
     Action, LinkId, Node,
     capacity::disk::Fullness,
+    checkpoint::Activity,
     peers::{
         hangup::Hangup,
-        health::{Condition, Health, REPORTS_DAMAGE},
+        health::{Condition, Health, REPORTS_CHECKPOINTS, REPORTS_DAMAGE},
         links::Due,
     },
 };
@@ -378,14 +379,27 @@ impl Node {
                 peer.say(&Frame::Report { epoch, shown: is_synced, bytes });
             }
         }
-        let health = self.health(from);
-        if let Some(peer) = self.peers.get_mut(from)
+        self.report_health(link, from);
+        let wall_ms = self.replica.wall_clock.shown_ms(now.mono);
+        self.links.send(link, &Frame::Pong { asked_ms, wall_ms });
+    }
+
+    /// Sends this node's health on a link that the member `to` has dialed, if it has changed.
+    fn report_health(&mut self, link: LinkId, to: NodeId) {
+        let health = self.health(to);
+        if let Some(peer) = self.peers.get_mut(to)
             && std::mem::replace(&mut peer.health.sent, health) != health
         {
             self.links.send(link, &health.frame());
         }
-        let wall_ms = self.replica.wall_clock.shown_ms(now.mono);
-        self.links.send(link, &Frame::Pong { asked_ms, wall_ms });
+    }
+
+    /// Tells all peers of a change that can't wait for their next ping.
+    pub(crate) fn broadcast_health(&mut self) {
+        let dialers = self.peers.iter().filter_map(|peer| Some((peer.links.accepted()?, peer.id)));
+        for (link, to) in Vec::from_iter(dialers) {
+            self.report_health(link, to);
+        }
     }
 
     /// Sends a sign of life to a dialer whose pings are queued behind other data, so that it keeps the link open. A
@@ -453,7 +467,9 @@ impl Node {
             Condition::Healthy
         };
         let peers: Votes = self.members.peers().collect();
-        Health { condition, unreached: peers.without(self.peers.in_reach()) }
+        let is_understood = self.cluster.shares_protocol(to, REPORTS_CHECKPOINTS);
+        let checkpoint = if is_understood { self.checkpoint.activity() } else { Activity::Idle };
+        Health { condition, checkpoint, unreached: peers.without(self.peers.in_reach()) }
     }
 }
 

@@ -3,11 +3,14 @@
 //! A member reports each change before its next answer to a heartbeat. A member that has answered a heartbeat without a
 //! report is healthy and reaches all others.
 
-use crate::wire::Frame;
+use crate::{checkpoint::Activity, wire::Frame};
 use base::{members::Votes, protocol::Protocol, time::Instant};
 
 /// The first protocol that has [`Condition::Damaged`] and [`Condition::Diverged`].
 pub(crate) const REPORTS_DAMAGE: Protocol = Protocol(21);
+/// The first protocol that has [`Health::checkpoint`]. It takes the upper half of the condition's byte.
+pub(crate) const REPORTS_CHECKPOINTS: Protocol = Protocol(21);
+const CHECKPOINT_SHIFT: u32 = 4;
 
 /// A member's ability to store writes. The discriminants are part of the peer protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -27,6 +30,7 @@ pub(crate) enum Condition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Health {
     pub(crate) condition: Condition,
+    pub(crate) checkpoint: Activity,
     /// The members to which the reporting member has no link.
     pub(crate) unreached: Votes,
 }
@@ -42,15 +46,19 @@ pub(crate) struct HealthReports {
 }
 
 impl Health {
-    pub(crate) fn decode(condition: u8, unreached: u64) -> Option<Self> {
+    pub(crate) fn decode(byte: u8, unreached: u64) -> Option<Self> {
         use Condition::{CatchingUp, Damaged, DiskFull, DiskStalled, Diverged, Healthy, Stopping};
         let all = [Healthy, CatchingUp, DiskStalled, DiskFull, Stopping, Damaged, Diverged];
+        let (condition, checkpoint) = (byte % (1 << CHECKPOINT_SHIFT), byte >> CHECKPOINT_SHIFT);
         let condition = all.into_iter().find(|known| *known as u8 == condition)?;
-        Some(Self { condition, unreached: Votes::of_bits(unreached) })
+        let all = [Activity::Idle, Activity::Queued, Activity::Writing];
+        let checkpoint = all.into_iter().find(|known| *known as u8 == checkpoint)?;
+        Some(Self { condition, checkpoint, unreached: Votes::of_bits(unreached) })
     }
 
     pub(crate) const fn frame(self) -> Frame<'static> {
-        Frame::Health { condition: self.condition as u8, unreached: self.unreached.bits() }
+        let condition = self.condition as u8 | (self.checkpoint as u8) << CHECKPOINT_SHIFT;
+        Frame::Health { condition, unreached: self.unreached.bits() }
     }
 }
 
@@ -61,6 +69,12 @@ impl HealthReports {
 
     pub(crate) fn has_diverged(&self) -> bool {
         self.received.is_some_and(|health| health.condition == Condition::Diverged)
+    }
+
+    /// Returns what the peer's checkpoint does. One on a stalled disk is not worth waiting for.
+    pub(crate) fn checkpoint(&self) -> Activity {
+        let working = self.received.filter(|_| !self.is_stalled());
+        working.map_or(Activity::Idle, |health| health.checkpoint)
     }
 
     pub(crate) fn is_stalled(&self) -> bool {

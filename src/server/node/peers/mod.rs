@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{LinkId, wire::Frame};
+use crate::{LinkId, checkpoint::Activity, wire::Frame};
 use base::{
     limits::Timing,
     members::{Ids, Members, Quorums, Votes},
@@ -289,6 +289,15 @@ impl Peers {
             self.iter().filter(|peer| peer.busy(now).is_some() || !peer.health.is_healthy());
         self.have_quorum()
             && !self.quorums.is_met(self.voting().without(held_up.map(|peer| peer.id).collect()))
+    }
+
+    /// Whether a queued checkpoint of this node may begin: no peer writes one, and none with a lower id has one queued.
+    pub(crate) fn is_next_for_checkpoint(&self) -> bool {
+        self.iter().all(|peer| match peer.health.checkpoint() {
+            Activity::Idle => true,
+            Activity::Queued => self.me < peer.id,
+            Activity::Writing => false,
+        })
     }
 
     /// Whether `candidate` could serve all members that this node can serve as the leader.
