@@ -247,7 +247,8 @@ const PLANTED_BUG_SCRIPTS: &[(Mutant, &str, &str)] = &[
     ),
     (
         Mutant::GrantFromAnswer,
-        "3/3 grants lease:0=400 stand:0 read:1 hold:10 wait:90 turn:0 hold:01 pass:10 wait:330 last:01 only:02 write:0 read:1",
+        "3/3 grants lease:0=400 stand:0 read:1 hold:10 wait:90 turn:0 hold:01 pass:10 wait:330 last:01 only:02 \
+         write:0 read:1",
         "a read misses",
     ),
     (

@@ -19,6 +19,8 @@ const SYNC_SIZE_MAX: u64 = 32 * 1024 * 1024;
 const SYNC_SIZE_BEHIND: u64 = 8 * 1024 * 1024;
 /// Bytes per millisecond that even a small cloud disk writes.
 const THROUGHPUT: u64 = 64 * 1024;
+/// The same for an urgent checkpoint. Its syncs stay small too, because other members may share the storage.
+const THROUGHPUT_URGENT: u64 = 2 * THROUGHPUT;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LogActivity {
@@ -58,9 +60,10 @@ impl Pacer {
     /// take about as long as the base latency of a sync on this disk.
     pub(super) fn wants_sync(&self, unsynced: u64) -> bool {
         let Some(latency) = self.latency else { return true };
-        let size = (latency.as_millis() as u64).saturating_mul(THROUGHPUT);
+        let throughput = if self.is_urgent { THROUGHPUT_URGENT } else { THROUGHPUT };
+        let size = (latency.as_millis() as u64).saturating_mul(throughput);
         let least = if self.is_behind { SYNC_SIZE_BEHIND } else { SYNC_SIZE_MIN };
-        unsynced >= if self.is_urgent { SYNC_SIZE_MAX } else { size.clamp(least, SYNC_SIZE_MAX) }
+        unsynced >= size.clamp(least, SYNC_SIZE_MAX)
     }
 
     pub(super) fn on_synced(&mut self, took: Duration) {
@@ -140,8 +143,10 @@ mod tests {
 
     #[test]
     fn a_disk_with_little_throughput_gets_small_syncs() {
-        let mut pacer = Pacer::new(false, 0);
-        [1, 500].into_iter().for_each(|ms| pacer.on_synced(Duration::from_millis(ms)));
-        assert!(pacer.wants_sync(SYNC_SIZE_MIN) && !pacer.wants_sync(SYNC_SIZE_MIN - 1));
+        for is_urgent in [false, true] {
+            let mut pacer = Pacer::new(is_urgent, 0);
+            [1, 500].into_iter().for_each(|ms| pacer.on_synced(Duration::from_millis(ms)));
+            assert!(pacer.wants_sync(SYNC_SIZE_MIN) && !pacer.wants_sync(SYNC_SIZE_MIN - 1));
+        }
     }
 }
