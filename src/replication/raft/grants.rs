@@ -49,6 +49,7 @@ impl Grants {
         self.live.iter().map(|grant| grant.until).max()
     }
 
+    #[inline]
     pub(crate) fn expire(&mut self, clock: Instant) {
         self.live.retain(|grant| clock < grant.until);
     }

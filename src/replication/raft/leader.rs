@@ -322,8 +322,8 @@ impl Leader {
         };
         let mut quorum_value =
             Index(self.quorum_value(local, own.0, local.log.commit().0, |peer| peer.matched.0));
+        self.grants.expire(local.clock.0);
         if !self.grants.is_empty() && !planted(Mutant::CommitsPastHolder) {
-            self.grants.expire(local.clock.0);
             quorum_value = quorum_value.min(self.grants.limit(local.me, &self.peers));
         }
         // An entry of an earlier term can be replaced although a quorum has it (figure 3.7 of the thesis).
