@@ -29,6 +29,7 @@ fn members_write_their_checkpoints_one_after_another() {
     begin_stalled(&mut three, 0);
     three.cluster.advance(Millis(1000));
     assert!(three.ask(1, "INFO persistence").contains("rdb_bgsave_in_progress:1"));
+    assert_eq!(three.ask(1, "BGSAVE"), "-ERR Background save already in progress");
     assert_eq!(saves(&mut three, [0, 1, 2]), [0, 0, 0]);
     for (node, expected) in [(2, [0, 0, 1]), (0, [1, 1, 1])] {
         three.cluster.stall_checkpoints(node, false);
@@ -81,7 +82,8 @@ fn snapshot_ms(request: &str) -> u64 {
     for _ in 0..2000 {
         three.cluster.send(client, format!("{request}\r\n").as_bytes());
         three.heard(client, 1);
-        let keys = three.cluster.node(three.nodes[2]).expect("it is up").tables().keys_and_bytes().0;
+        let keys =
+            three.cluster.node(three.nodes[2]).expect("it is up").tables().keys_and_bytes().0;
         if keys >= 200 {
             return loading_ms;
         }

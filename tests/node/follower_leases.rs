@@ -38,18 +38,23 @@ fn write_unseen(three: &mut Three, write: &str) {
 
 #[test]
 fn a_holder_reads_without_the_other_nodes_until_its_lease_runs_out() {
-    let mut three = start("SET a 1\r\nHSET h f 2");
+    let library = "#!lua name=l\\nredis.register_function{function_name='f', flags={'no-writes'}, \
+                   callback=function(keys) return redis.call('GET', keys[1]) end}";
+    let mut three = start(&format!("SET a 1\r\nHSET h f 2\r\nFUNCTION LOAD \"{library}\""));
     three.isolate(1);
     for (read, reply) in [
         ("GET a", "1"),
         ("MULTI\r\nGET a\r\nHGET h f\r\nEXEC", "+OK +QUEUED +QUEUED 1 2"),
         ("EVAL_RO \"return redis.call('GET', KEYS[1])\" 1 a", "1"),
         ("EVAL \"return redis.call('GET', KEYS[1])\" 1 a", "1"),
+        ("EVAL_RO \"return redis.call('GET', 'a')\" 0", "1"),
+        ("EVAL \"return redis.call('GET', 'a')\" 0", "1"),
+        ("FCALL f 1 a", "1"),
         ("DBSIZE", ":2"),
     ] {
         assert_eq!(three.ask(1, read), reply);
     }
-    assert!(three.ask(1, "INFO strong").contains("leased_reads:5 "));
+    assert!(three.ask(1, "INFO strong").contains("leased_reads:8 "));
     three.cluster.advance(Millis(LEASE.0 * 2 / 3));
     assert!(!three.ask(1, "GET a").contains('1'));
 }

@@ -289,7 +289,7 @@ const ROWS: &[Spec] = &specs! {
     "save" 1 Server [] "admin noscript no_async_loading no_multi" ""
         "SAVE" "Like BGSAVE, but return when it is complete";
     "lastsave" 1 Server [] "loading stale fast" "admin dangerous"
-        "LASTSAVE" "Return the Unix time of the last complete save";
+        "LASTSAVE" "Return the Unix time of the last complete save, or of the node's start";
     "records" 4 Server [] "readonly" "keyspace dangerous"
         "RECORDS slot layout place" "For quorate backup: return some of this node's keys, with values and versions";
     "snapshot" -1 Server [] "readonly" "keyspace dangerous"

@@ -84,7 +84,7 @@ pub(super) fn run(
     lua.limit_memory(tx.meter.size_left());
     let running = tx.running.filter(|_| !planted(Mutant::IgnoresKill));
     running.into_iter().for_each(Running::begin_script);
-    let is_guess = tx.is_at_follower() && called.may_write && !called.calls_function();
+    let is_guess = tx.is_at_follower() && called.may_write;
     let mut caller = Caller {
         tx,
         judge,

@@ -96,6 +96,10 @@ fn read_around(
         Stop::Done => {}
         Stop::Indexing => session.on_stopped_by_index(turn.tables),
         Stop::Elsewhere => session.is_routed = true,
+        // A script without declared keys has used one.
+        Stop::NeedsLeader if mode == Mode::Keyless => {
+            batch.class = if batch.may_write() { Class::Write } else { Class::Read };
+        }
         Stop::NeedsLeader | Stop::Ready | Stop::Waits => {
             (batch.class, batch.likely_reads) = (Class::Write, 0)
         }

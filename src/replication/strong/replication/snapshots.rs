@@ -111,9 +111,7 @@ impl SnapshotSends {
     /// Called in a turn in which requests run.
     #[inline]
     pub(crate) fn on_requests(&mut self, now: Instant) {
-        if !self.all.is_empty() {
-            self.pauses.busy_until = now + BUSY_FOR;
-        }
+        self.pauses.busy_until = now + BUSY_FOR;
     }
 
     pub(crate) fn on_acknowledged(&mut self, from: NodeId, number: u64, size: u64) {

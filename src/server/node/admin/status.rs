@@ -187,12 +187,14 @@ fn lease(node: &Node) -> Option<String> {
                 if names.is_empty() { names } else { format!("; writes wait for {names}") };
             Some(format!("{duration} ms, held: reads ask no follower{others}"))
         }
-        _ if raft.holds_follower_lease() => Some("held: reads do not ask the leader".to_owned()),
+        _ if raft.holds_follower_lease() => {
+            Some(format!("{duration} ms, held: reads do not ask the leader"))
+        }
         _ if raft.leads().is_some() && duration > 0 && !raft.is_sole_voter() => {
             Some(format!("{duration} ms, not held: reads ask a follower"))
         }
         0 => None,
-        left => Some(format!("this node takes part in no election for {left} ms")),
+        left => Some(format!("a leader may hold one, so an election would wait for {left} ms")),
     }
 }
 

@@ -126,10 +126,7 @@ fn writes(node: &Node, called: &Spec, args: Args<'_>) -> bool {
             let cached = script::hash_of_hex(word(args, 1)).and_then(|hash| scripts.peek(&hash));
             !cached.is_some_and(|cached| lua::declares_no_writes(&cached.text))
         }
-        "fcall" => {
-            let found = node.tables.libraries().function(word(args, 1));
-            !found.is_some_and(|(library, at)| library.functions[at].flags.is_read_only())
-        }
+        "fcall" => !super::scripting::is_read_only_function(node, word(args, 1)),
         "pfcount" => true,
         _ => called.may_write,
     }

@@ -3,7 +3,10 @@
 //! A save is a [dump](crate::dump) if the driver keeps Redis' files, and otherwise a checkpoint.
 
 use super::call::{Call, Outcome, Reply, ok};
-use crate::connections::{Wait, state::Caller};
+use crate::{
+    checkpoint::Activity,
+    connections::{Wait, state::Caller},
+};
 use base::proto::Args;
 use data::command::{
     CommandError::{Fixed, Syntax},
@@ -11,6 +14,7 @@ use data::command::{
 };
 
 const SAVE_IN_PROGRESS: &str = "ERR Background save already in progress";
+const NO_ROOM: &str = "ERR the disk has no room for a checkpoint; free some space";
 const NO_LOG: &str = "ERR this server was started with save off and without appendonly, so it has no log; use SAVE, \
     or start it with appendonly yes";
 
@@ -26,8 +30,11 @@ pub(super) fn save<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
 
 /// DEBUG RELOAD and DEBUG LOADAOF only write a checkpoint.
 pub(super) fn reload<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    queue_checkpoint(call, SAVE_IN_PROGRESS)?;
-    // The client waits for this checkpoint, so it does not stay in the queue.
+    // The client waits for this checkpoint, so one that is queued begins now.
+    if !call.node.checkpoint.is_idle() {
+        return Err(Fixed(SAVE_IN_PROGRESS));
+    }
+    require_room(call)?;
     call.node.checkpoint.want();
     call.wait_for(Wait::Saved(call.node.checkpoint.completed() + 1));
     ok(reply)
@@ -117,14 +124,16 @@ pub(super) fn want_append_only(call: &mut Call<'_>) {
     call.node.dumps.iter_mut().for_each(|dumps| dumps.want_append_only(until));
 }
 
-/// `in_progress` is the error if a checkpoint is already being written.
+/// `in_progress` is the error if a checkpoint is already queued or being written.
 fn queue_checkpoint<'a>(call: &mut Call<'_>, in_progress: &'static str) -> Outcome<'a> {
-    let checkpoint = &mut call.node.checkpoint;
-    if !checkpoint.is_idle() {
+    if call.node.checkpoint.activity() != Activity::Idle {
         return Err(Fixed(in_progress));
-    } else if checkpoint.has_no_room {
-        return Err(Fixed("ERR the disk has no room for a checkpoint; free some space"));
     }
-    checkpoint.queue(call.now.mono);
+    require_room(call)?;
+    call.node.checkpoint.queue(call.now.mono);
     Ok(())
+}
+
+const fn require_room<'a>(call: &Call<'_>) -> Outcome<'a> {
+    if call.node.checkpoint.has_no_room { Err(Fixed(NO_ROOM)) } else { Ok(()) }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::{
-    Action,
+    Action, Node,
     accounts::{catalog_writer::Change, scripts::KEPT_SIZE_MAX},
     capacity::NO_DISK,
     connections::Connection,
@@ -126,7 +126,10 @@ pub(super) fn script_of(
     let eval = matches!(called.run, Run::Script).then(|| Eval::parse(called, args));
     let Some(Ok(Eval { script, .. })) = eval else { return Ok(Lookup::default()) };
     let hash = match script {
-        Script::Function(_) => return Ok(Lookup::default()),
+        Script::Function(name) => {
+            let seems_to_only_read = is_read_only_function(call.node, name);
+            return Ok(Lookup { resolved: None, seems_to_only_read });
+        }
         Script::Hash(digits) => script::hash_of_hex(digits).ok_or(script::NO_SCRIPT)?,
         Script::Text(text) => compile(call, text, false)?,
     };
@@ -142,6 +145,12 @@ pub(super) fn script_of(
         clients.accounts.scripts.unshared.extend(clients.accounts.catalog().map(|_| hash));
     }
     Ok(lookup)
+}
+
+/// Whether this node's libraries have a function of that name with the flag `no-writes`.
+pub(super) fn is_read_only_function(node: &Node, name: &[u8]) -> bool {
+    let found = node.tables.libraries().function(name);
+    found.is_some_and(|(library, at)| library.functions[at].flags.is_read_only())
 }
 
 /// Like `script_of`, for the requests of a transaction. Errors are ignored here, because each command fails at its own

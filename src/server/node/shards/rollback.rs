@@ -173,7 +173,7 @@ impl Shards {
             match certainty {
                 Certainty::Verified if comparison.is_behind() => {
                     tracing::error!(
-                        "this shard has gone back to older data: others know later owners or plans"
+                        "others know later owners or plans: this shard or another has gone back to older data"
                     );
                     Some(unverified(shard_state.clone()))
                 }
