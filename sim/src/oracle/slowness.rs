@@ -1,7 +1,7 @@
 //! Checks that busy nodes, low-bandwidth links and slow disks only delay requests, and do not make them fail.
 //!
 //! This holds for the cases that [`crate::case::Case::slowed_from_ms`] accepts. There must be no election either,
-//! unless a disk is slow, in which case a leader may transfer its leadership.
+//! unless a disk is slow or the priorities differ, in which case a leader may transfer its leadership.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,8 @@ pub fn check(case: &Case, history: &[Entry], terms: &BTreeSet<Term>) -> Result<(
     let Some(from_ms) = case.slowed_from_ms() else { return Ok(()) };
     let classes = case.classes();
     let fail = |detail: &str| Err(Failure::new(Kind::Liveness, ORACLE, detail));
-    if terms.len() > 1 && !classes.contains(&FaultClass::SlowDisk) {
+    let has_preference = case.config.priorities.windows(2).any(|pair| pair[0] != pair[1]);
+    if terms.len() > 1 && !classes.contains(&FaultClass::SlowDisk) && !has_preference {
         return fail(&format!("there was an election, though nodes were only slow: {terms:?}"));
     }
     let must_succeed = |entry: &&Entry| {

@@ -29,6 +29,8 @@ const PIECE_MIN: usize = 500;
 
 /// A link counts as narrow if its window is smaller than this.
 const NARROW_BYTES: usize = 1000;
+/// A turn of this length is as long as the longest period of a checkpoint's pace.
+const LONG_TURN_US: u64 = 100_000;
 
 impl Disks {
     const SLOW: Self = Self { batch_us: (5000, 100_000), everysec: false, segment_size: 64 << 20 };
@@ -139,6 +141,10 @@ impl Config {
             self.turn_us = 0;
         } else if self.chop.is_some() {
             self.turn_us = self.turn_us.min(self.latency_ms.1 * 250);
+        }
+        // Behind a checkpoint, the log would take one tiny piece in each long turn, and no request could end in time.
+        if self.turn_us >= LONG_TURN_US {
+            self.limits.checkpoint_pace_min = self.limits.checkpoint_pace_min.max(1000);
         }
         if self.window_bytes < NARROW_BYTES {
             self.limits = narrow_limits(self.limits);
