@@ -337,8 +337,14 @@ impl World<'_> {
     fn check_refusal(&mut self, index: usize) {
         let entry = &self.history[index];
         let (host, now) = (&self.hosts[entry.node], self.now(entry.node));
-        let names_problem =
-            || host.node.as_ref().is_none_or(|it| !it.problem_names(now).is_empty());
+        // A real node gives up a link long before two round trips take as long as its requests may. Here the timeout of
+        // requests can be the shorter one.
+        let is_link_too_slow =
+            || 4 * self.net.added_latency_max_us() >= self.case.config.timing.request.0 * 1000;
+        let names_problem = || {
+            host.node.as_ref().is_none_or(|it| !it.problem_names(now).is_empty())
+                || is_link_too_slow()
+        };
         let judged = self.refusals.check(entry, host.incarnation, names_problem);
         self.note_claim(judged);
     }

@@ -416,6 +416,11 @@ impl Net {
         }
     }
 
+    /// Returns the most that any link adds to the time of a message.
+    pub(super) fn added_latency_max_us(&self) -> u64 {
+        self.slower_us.iter().flatten().copied().max().unwrap_or(0)
+    }
+
     /// Decides whether the next read or write at this end is cut short. If so, returns the limits to apply.
     pub(super) fn cut(&mut self, end: EndId) -> Option<Chop> {
         let chop = self.chop?;

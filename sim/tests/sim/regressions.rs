@@ -29,3 +29,8 @@ fn an_upgraded_cluster_reports_that_it_cannot_archive_until_its_lost_member_is_r
 fn a_node_that_catches_up_takes_no_deleted_value_from_the_stream_of_its_source() {
     assert_eq!(failure(include_str!("regressions/deleted_value_in_a_stream.json")), None);
 }
+
+#[test]
+fn a_link_that_is_slower_than_requests_may_be_need_not_show_in_the_status() {
+    assert_eq!(failure(include_str!("regressions/link_slower_than_requests.json")), None);
+}
