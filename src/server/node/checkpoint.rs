@@ -31,9 +31,9 @@ const SMALL_LOG_FACTOR: u64 = 8;
 /// During a checkpoint, the log may exceed the size at which that was due by this part of it. So the files stay below
 /// 3.2 times the size of a checkpoint.
 const OVERRUN_PART: u64 = 6;
-/// A queued checkpoint begins when the log has used this part: half of that overrun.
+/// A queued checkpoint stops waiting when the log has used half of the overrun that [`OVERRUN_PART`] allows.
 const QUEUED_PART: u64 = 2 * OVERRUN_PART;
-/// The longest time in the queue.
+/// The longest time that a checkpoint waits for those of other members.
 const QUEUED_MAX: Millis = Millis(30 * 60 * 1000);
 
 /// Minimum number of deleted bytes that triggers a checkpoint.

@@ -21,7 +21,7 @@
 //! | the crate [`strong`] | the strong databases, on Raft |
 //! | the crate [`leaderless`] | databases 1 and 2, the tables of all databases, and the batches of the log |
 //! | the crate [`cluster`] | the members, the identity of the cluster, and whether this node votes |
-//! | `checkpoint` | the checkpoint in progress |
+//! | `checkpoint` | the checkpoint that is queued or in progress |
 //! | `damage` | the damage that was found in the files, and whether a checkpoint must replace them |
 //! | `dump` | the RDB file in progress, and when the next one is due |
 //! | `membership` | the pending requests to change the membership |

@@ -165,8 +165,8 @@ frames! {
         95 PauseConfirmed { id: u64 },
         /// Answers a `Kill` with the number of connections that the sender has closed.
         97 Killed { id: u64, closed: u64 },
-        /// Before a `Pong`, after a change: whether the sender can store writes and what its checkpoint does, and a
-        /// bitmap of the members to which it has no link.
+        /// After a change, at the latest before the next `Pong`: whether the sender can store writes, whether it has a
+        /// checkpoint queued or in progress, and a bitmap of the members to which it has no link.
         84 Health { condition: u8, unreached: u64 },
     }
 

@@ -3,7 +3,7 @@
 //! The leader sends a snapshot of its tables. The follower drops its own keys before it loads the snapshot, so it never
 //! holds two copies. It keeps its files, and votes based on its old log, until a checkpoint of the new keys is durable.
 //!
-//! While the leader has requests, a snapshot gives way to them, unless the log that the follower needs next grows fast.
+//! While the leader has requests, it sends snapshots more slowly, unless its log grows fast meanwhile.
 
 use crate::{
     format::parts::{Head, SnapshotReader, SnapshotWriter},
