@@ -38,7 +38,7 @@ impl fmt::Display for DurationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Malformed(unit) | Self::NotWhole(unit) | Self::OutOfRange(unit, _)) = self;
         let symbol = unit.symbol;
-        let example = if *unit == Unit::DAY { "30d" } else { "2s" };
+        let example = if *unit == Unit::DAY { "30d" } else { "1s" };
         match self {
             Self::Malformed(_) => write!(
                 f,
@@ -48,8 +48,8 @@ impl fmt::Display for DurationError {
             Self::OutOfRange(_, range) => {
                 let (min, max) = (range.start(), range.end());
                 write!(f, "it must be a time from {min}{symbol} to {max}{symbol}")?;
-                // The example would be out of a range that ends below two seconds.
-                let is_short = max.saturating_mul(unit.micros) < 2 * Unit::SECOND.micros;
+                // The example would be out of a range that ends below a second.
+                let is_short = max.saturating_mul(unit.micros) < Unit::SECOND.micros;
                 if is_short { Ok(()) } else { write!(f, ", like {example}") }
             }
         }
@@ -126,8 +126,8 @@ mod tests {
         for text in ["", "s", "-1s", "1,5s", "inf", "NaN", "2 days", "1m30s", "1e99", "2µs"] {
             assert_eq!(error(text), DurationError::Malformed(Unit::MILLISECOND), "{text}");
         }
-        assert_eq!(error("0.5").to_string(), "it must be a multiple of 1ms, like 2s");
-        assert_eq!(error("2m").to_string(), "it must be a time from 100ms to 60000ms, like 2s");
+        assert_eq!(error("0.5").to_string(), "it must be a multiple of 1ms, like 1s");
+        assert_eq!(error("2m").to_string(), "it must be a time from 100ms to 60000ms, like 1s");
     }
 
     #[test]

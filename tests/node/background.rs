@@ -30,6 +30,9 @@ fn members_write_their_checkpoints_one_after_another() {
     three.cluster.advance(Millis(1000));
     assert!(three.ask(1, "INFO persistence").contains("rdb_bgsave_in_progress:1"));
     assert_eq!(three.ask(1, "BGSAVE"), "-ERR Background save already in progress");
+    for (node, field) in [(1, "aof_rewrite_scheduled:1"), (2, "aof_rewrite_scheduled:0")] {
+        assert!(three.ask(node, "INFO persistence").contains(field));
+    }
     assert_eq!(saves(&mut three, [0, 1, 2]), [0, 0, 0]);
     for (node, expected) in [(2, [0, 0, 1]), (0, [1, 1, 1])] {
         three.cluster.stall_checkpoints(node, false);

@@ -20,6 +20,7 @@ const OF_BENCHMARKS: &[&str] = &[
     "cgroup",
     "data",
     "extended-redis-compatibility",
+    "follower-lease",
     "force",
     "fsync",
     "max-memory-databases",

@@ -46,8 +46,8 @@ const DELAY_MAX: Millis = Millis(3 * 60 * 60 * 1000);
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Checkpoint {
     stage: Stage,
-    /// Since when the next checkpoint has waited for those of other members.
-    queued_at: Option<Instant>,
+    /// Since when the next checkpoint has waited for those of other members, and why it is wanted.
+    queued: Option<(Instant, Cause)>,
     /// What the peers were last told.
     reported: Activity,
     /// Bytes written so far.
@@ -100,6 +100,14 @@ enum Stage {
     Ending,
 }
 
+/// Why a checkpoint was queued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Cause {
+    Command,
+    /// The log is long, or the last checkpoint is old.
+    Routine,
+}
+
 /// What a member tells the others about its checkpoint. The discriminants are part of the peer protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Activity {
@@ -142,7 +150,7 @@ impl Checkpoint {
 
     #[inline]
     pub(crate) fn activity(&self) -> Activity {
-        match self.queued_at {
+        match self.queued {
             Some(_) => Activity::Queued,
             None if self.is_idle() => Activity::Idle,
             None => Activity::Writing,
@@ -158,22 +166,22 @@ impl Checkpoint {
 
     /// Begins a checkpoint, unless one is in progress or there is no room.
     pub(crate) fn want(&mut self) {
-        self.queued_at = None;
+        self.queued = None;
         if self.is_idle() && !self.has_no_room {
             self.stage = Stage::Wanted;
         }
     }
 
     /// Like [`Checkpoint::want`], but the checkpoint begins only with [`Checkpoint::maybe_dequeue`].
-    pub(crate) fn queue(&mut self, now: Instant) {
+    pub(crate) fn queue(&mut self, now: Instant, cause: Cause) {
         if self.is_idle() && !self.has_no_room {
-            self.queued_at.get_or_insert(now);
+            self.queued.get_or_insert((now, cause));
         }
     }
 
     /// Begins a queued checkpoint if it `is_next` among those of all members, or can't wait any longer.
     pub(crate) fn maybe_dequeue(&mut self, now: Instant, is_next: bool, logged: u64, log_min: u64) {
-        let Some(queued_at) = self.queued_at else { return };
+        let Some((queued_at, _)) = self.queued else { return };
         let usual = self.last_size.max(log_min.saturating_mul(SMALL_LOG_FACTOR));
         let is_log_long = self.log_size(logged).saturating_sub(usual) >= usual / QUEUED_PART;
         if is_next || is_log_long || now >= queued_at + QUEUED_MAX {
@@ -194,7 +202,7 @@ impl Checkpoint {
         let age = Millis(now.wall_ms.abs_diff(self.completed_at_ms));
         self.rests = self.completed > 0 && age < rest;
         if age >= AGE_MAX && !self.is_delayed {
-            self.queue(now.mono);
+            self.queue(now.mono, Cause::Routine);
         }
     }
 
@@ -210,7 +218,9 @@ impl Checkpoint {
         }
         if let Some((since, files_then)) = self.shrunk {
             self.is_delayed = now < since + delay.min(DELAY_MAX) && files < 2 * files_then;
-            if !self.is_delayed {
+            if self.is_delayed {
+                self.queued.take_if(|(_, cause)| *cause == Cause::Routine);
+            } else {
                 self.want();
             }
         }
@@ -490,7 +500,7 @@ mod tests {
             [(almost, true, 0), (QUEUED_MAX, false, 0), (almost, false, 1300)]
         {
             let mut checkpoint = Checkpoint { last_size: 1200, ..Checkpoint::default() };
-            checkpoint.queue(start);
+            checkpoint.queue(start, Cause::Routine);
             checkpoint.maybe_dequeue(start + almost, false, 1299, 10);
             assert_eq!(checkpoint.activity(), Activity::Queued);
             checkpoint.maybe_dequeue(start + after, is_next, logged, 10);
@@ -512,6 +522,18 @@ mod tests {
             checkpoint.follow_size(start + after, 0, logged, delay);
             assert!(checkpoint.on_batch(Batch(1), logged));
             assert!(!checkpoint.is_delayed);
+        }
+    }
+
+    #[test]
+    fn a_mass_deletion_withdraws_a_queued_checkpoint_unless_a_command_has_asked_for_it() {
+        for (cause, left) in [(Cause::Routine, Activity::Idle), (Cause::Command, Activity::Writing)] {
+            let mut checkpoint = Checkpoint::default();
+            checkpoint.recover(FREED_MIN, 0);
+            checkpoint.queue(Instant::ZERO, cause);
+            checkpoint.follow_size(Instant::ZERO, 0, 0, DELAY_MAX);
+            checkpoint.maybe_dequeue(Instant::ZERO, true, 0, 0);
+            assert_eq!(checkpoint.activity(), left);
         }
     }
 

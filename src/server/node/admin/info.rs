@@ -247,6 +247,8 @@ fn persistence(node: &Node, _: Asker<'_>, text: &mut String) {
     snapshot(node, text);
     line(text, format_args!("aof_enabled:{is_append_only}"));
     line(text, format_args!("aof_rewrite_in_progress:{saving}"));
+    let is_queued = checkpoint.activity() == Activity::Queued;
+    line(text, format_args!("aof_rewrite_scheduled:{}", u8::from(is_queued)));
     line(text, format_args!("aof_last_bgrewrite_status:{saves}"));
     line(text, format_args!("aof_last_write_status:{writes}"));
     line(text, format_args!("aof_rewrites:{}", checkpoint.completed()));

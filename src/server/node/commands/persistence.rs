@@ -4,7 +4,7 @@
 
 use super::call::{Call, Outcome, Reply, ok};
 use crate::{
-    checkpoint::Activity,
+    checkpoint::{Activity, Cause},
     connections::{Wait, state::Caller},
 };
 use base::proto::Args;
@@ -130,7 +130,7 @@ fn queue_checkpoint<'a>(call: &mut Call<'_>, in_progress: &'static str) -> Outco
         return Err(Fixed(in_progress));
     }
     require_room(call)?;
-    call.node.checkpoint.queue(call.now.mono);
+    call.node.checkpoint.queue(call.now.mono, Cause::Command);
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 use crate::{
     Action, Append, Found, LinkId, LogRead, Node,
     capacity::disk::entries_size,
-    checkpoint::{Activity, CheckpointPart},
+    checkpoint::{Activity, Cause, CheckpointPart},
     dump::{self, DumpPart, Dumped, Dumps, Readiness},
     lineage,
 };
@@ -225,7 +225,7 @@ impl Node {
         let (logged, limits) = (self.group_commit.logged(), &self.setup.limits);
         self.checkpoint.keep_fresh(now, limits.checkpoint_rest);
         if self.checkpoint.is_due(logged, limits.checkpoint_log_min) {
-            self.checkpoint.queue(now.mono);
+            self.checkpoint.queue(now.mono, Cause::Routine);
         }
         if self.checkpoint.activity() == Activity::Queued {
             let is_next = self.peers.is_next_for_checkpoint();
