@@ -101,3 +101,23 @@ fn a_snapshot_gives_way_to_requests_unless_the_log_grows_fast() {
     let [reading, writing] = ["GET 1", &format!("SET 1 {}", "w".repeat(5000))].map(snapshot_ms);
     assert!(reading >= 100 && writing < 20, "{reading} and {writing} ms");
 }
+
+#[test]
+fn a_member_hurries_to_store_a_snapshot_only_if_a_quorum_needs_it() {
+    let limits = Limits { entries_kept: 0, ..Limits::DEFAULT };
+    let mut three = Three::on(Setup { limits, ..Setup::default() });
+    let member = three.nodes[2];
+    three.cluster.crash(member);
+    for key in 0..20 {
+        assert_eq!(three.ask(0, &format!("SET {key} v")), "+OK");
+    }
+    three.cluster.restart(member);
+    three.cluster.stall_checkpoints(member, true);
+    for is_needed in [false, true] {
+        if is_needed {
+            three.cluster.crash(three.nodes[1]);
+        }
+        three.cluster.advance(Millis(1000));
+        assert_eq!(three.cluster.node(member).expect("it is up").is_checkpoint_behind(), is_needed);
+    }
+}

@@ -527,7 +527,8 @@ mod tests {
 
     #[test]
     fn a_mass_deletion_withdraws_a_queued_checkpoint_unless_a_command_has_asked_for_it() {
-        for (cause, left) in [(Cause::Routine, Activity::Idle), (Cause::Command, Activity::Writing)] {
+        for (cause, left) in [(Cause::Routine, Activity::Idle), (Cause::Command, Activity::Writing)]
+        {
             let mut checkpoint = Checkpoint::default();
             checkpoint.recover(FREED_MIN, 0);
             checkpoint.queue(Instant::ZERO, cause);

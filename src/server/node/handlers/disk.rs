@@ -290,11 +290,12 @@ impl Node {
     }
 
     /// Whether the checkpoint in progress should be written at full speed, because writers wait for it or soon
-    /// would. They also wait for the memory that it holds.
+    /// would. They also wait for the memory that it holds, and for a member that a quorum needs.
     #[must_use]
     pub fn is_checkpoint_behind(&self) -> bool {
         self.checkpoint.is_behind(self.group_commit.logged())
             || self.capacity.shares.due_at.is_some()
+            || (self.strong.needs_checkpoint() && !self.peers.are_quorum())
     }
 
     /// Raises the format of the data directory if needed, before it gets data that earlier releases can't read.

@@ -283,6 +283,12 @@ impl Peers {
         self.quorums.is_met(self.voting())
     }
 
+    /// Whether the healthy peers are a quorum without this node.
+    pub(crate) fn are_quorum(&self) -> bool {
+        let healthy = self.iter().filter(|peer| peer.votes_in_reach() && peer.health.is_healthy());
+        self.quorums.is_met(healthy.map(|peer| peer.id).collect())
+    }
+
     /// Whether a quorum is reachable, but none without members that are busy or can't store writes.
     pub(crate) fn need_busy(&self, now: Instant) -> bool {
         let held_up =

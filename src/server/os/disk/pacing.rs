@@ -33,7 +33,7 @@ pub(super) struct LogActivity {
 pub(super) struct Pacer {
     /// Whether the checkpoint stores a snapshot. The node then does not count towards a majority until it is complete.
     is_urgent: bool,
-    /// Whether the log grows so fast that the node would have to slow its writers down.
+    /// Whether writers wait for the checkpoint, or soon would.
     is_behind: bool,
     /// The duration of this checkpoint's fastest sync. The first sync has only the header to write.
     latency: Option<Duration>,
@@ -73,8 +73,10 @@ impl Pacer {
     /// Returns how long to sleep, leaving the disk and the processor to the log, after a part that took `took` to
     /// write.
     pub(super) fn sleep_after(&self, took: Duration, log: LogActivity) -> Duration {
-        if self.is_urgent || self.is_behind {
+        if self.is_behind {
             Duration::ZERO
+        } else if self.is_urgent {
+            took
         } else if self.gives_way(took, log) {
             took * SLEEP_FACTOR + (took * BUSY_SLEEP_FACTOR).min(BUSY_SLEEP_MAX)
         } else {
@@ -105,6 +107,7 @@ mod tests {
     fn rate(is_urgent: bool, sync_ms: u64) -> f64 {
         let (mut pacer, sync) = (Pacer::new(is_urgent, 0), Duration::from_millis(sync_ms));
         let (mut unsynced, mut elapsed) = (0, Duration::ZERO);
+        pacer.set_behind(is_urgent);
         for _ in 0..1024 {
             unsynced += 1024 * 1024;
             if pacer.wants_sync(unsynced) {
@@ -139,6 +142,12 @@ mod tests {
         pacer.set_behind(true);
         assert_eq!(pacer.sleep_after(took, LogActivity::default()), Duration::ZERO);
         assert!(pacer.wants_sync(SYNC_SIZE_BEHIND) && !pacer.wants_sync(SYNC_SIZE_BEHIND - 1));
+    }
+
+    #[test]
+    fn the_checkpoint_of_a_snapshot_that_nobody_waits_for_sleeps_half_of_the_time() {
+        let took = Duration::from_millis(3);
+        assert_eq!(Pacer::new(true, 0).sleep_after(took, LogActivity::default()), took);
     }
 
     #[test]
