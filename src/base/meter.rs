@@ -33,6 +33,8 @@ pub enum Exceeded {
     /// The limit of [`Meter::of_steps`].
     Steps(u64),
     Time(Millis),
+    /// The limit of [`Meter::with_timeout`].
+    Timeout,
 }
 
 #[derive(Debug)]
@@ -49,6 +51,8 @@ pub struct Meter {
     unchecked_max: Cell<u64>,
     /// Set at the first check, so that a short request never reads the clock.
     deadline: Cell<Option<Deadline>>,
+    /// When the work in [`Meter::with_timeout`] must end: by the clock, and without one in steps.
+    timeout: Cell<Option<(Deadline, u64)>>,
     size: Cell<usize>,
     exceeded: Cell<Option<Exceeded>>,
 }
@@ -79,6 +83,7 @@ impl Meter {
             steps: Cell::new(0),
             unchecked_max: Cell::new(first_check(steps_max)),
             deadline: Cell::new(None),
+            timeout: Cell::new(None),
             size: Cell::new(0),
             exceeded: Cell::new(None),
         }
@@ -160,12 +165,18 @@ impl Meter {
             Some(_) => deadline.has_passed(),
             None => steps / STEPS_PER_MS >= self.time_max.0,
         };
+        let has_timed_out = |(end, steps_max): (Deadline, u64)| match self.clock {
+            Some(_) => end.has_passed(),
+            None => steps > steps_max,
+        };
         if deadline.is_killed() {
             Err(self.exceed(Exceeded::Killed))
         } else if steps > self.steps_max {
             Err(self.exceed(Exceeded::Steps(self.steps_max)))
         } else if is_late {
             Err(self.exceed(Exceeded::Time(self.time_max)))
+        } else if self.timeout.get().is_some_and(has_timed_out) {
+            Err(self.exceed(Exceeded::Timeout))
         } else {
             self.unchecked_max.set(steps.saturating_add(STEPS_PER_READING).min(self.steps_max));
             Ok(())
@@ -186,6 +197,19 @@ impl Meter {
         self.count_use();
         self.deadline.set(Some(deadline));
         deadline
+    }
+
+    /// Runs `work` with a further limit on its time. Returns `None` if that has stopped it. The request can go on then.
+    pub fn with_timeout<T>(&self, timeout: Millis, work: impl FnOnce() -> T) -> Option<T> {
+        let steps_max = self.steps.get().saturating_add(timeout.0.saturating_mul(STEPS_PER_MS));
+        self.timeout.set(Some((Deadline::after(self.clock, timeout), steps_max)));
+        let outcome = work();
+        self.timeout.set(None);
+        if self.exceeded.get() != Some(Exceeded::Timeout) {
+            return Some(outcome);
+        }
+        self.exceeded.set(None);
+        None
     }
 
     /// Runs `work` so that SCRIPT KILL can end it. Inside a script that is so already.
@@ -262,6 +286,7 @@ impl fmt::Display for Exceeded {
                 "OOM the request needs more than the {limit} bytes of memory that max-process-memory leaves for it"
             ),
             Self::Steps(limit) => write!(f, "ERR the work takes more than {limit} steps"),
+            Self::Timeout => f.write_str("ERR Timeout limit was reached"),
             Self::Time(Millis(limit)) => {
                 write!(f, "ERR an atomic request can run for at most {limit} ms (script-timeout)")
             }
@@ -306,6 +331,19 @@ mod tests {
         let untimed = Meter::new(&LIMITS, None, None);
         assert_eq!(steps_until_refused(&untimed) / STEPS_PER_MS, 3);
         assert_eq!([timed.result(), untimed.result()], [Err(Exceeded::Time(Millis(3))); 2]);
+    }
+
+    #[test]
+    fn a_timeout_ends_only_its_own_work_and_extends_no_limit() {
+        thread_local!(static NANOS: Cell<u64> = const { Cell::new(0) });
+        let clock: Clock = || NANOS.replace(NANOS.get() + 100_000);
+        for clock in [None, Some(clock)] {
+            let meter = Meter::new(&LIMITS, clock, None);
+            assert_eq!(meter.with_timeout(Millis(1), || steps_until_refused(&meter)), None);
+            assert_eq!(meter.with_timeout(Millis(1), || meter.spend(1)), Some(Ok(())));
+            assert!(meter.with_timeout(Millis(9), || steps_until_refused(&meter)).is_some());
+            assert_eq!(meter.result(), Err(Exceeded::Time(Millis(3))));
+        }
     }
 
     #[test]

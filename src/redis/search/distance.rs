@@ -1,13 +1,14 @@
 //! Vectors: their number types, and the distances between them.
 //!
-//! Sums are kept in a fixed number of lanes, which the compiler turns into SIMD. The lanes are added in a fixed order,
-//! so every processor computes the same bits.
+//! Sums are kept in a fixed number of lanes, which the compiler turns into SIMD for each kind of processor. The lanes
+//! are added in a fixed order, so every processor computes the same bits.
 //!
 //! A scan is limited by the speed of memory. So a FLOAT32 vector is stored in two halves: the upper 16 bits of each
 //! number, and the lower ones. The upper half gives a lower bound for the distance, which rules out most vectors.
 
 use std::ops::AddAssign;
 
+use fearless_simd::{Level, dispatch};
 use prefetch_index::prefetch_index;
 
 const LANES: usize = 16;
@@ -146,6 +147,7 @@ pub(crate) struct Origin {
     /// The numbers, if they are FLOAT64.
     doubles: Vec<f64>,
     pub(crate) square: f64,
+    pub(crate) length: f64,
 }
 
 impl Origin {
@@ -161,7 +163,20 @@ impl Origin {
         let split =
             |line: &[f32; LINE]| [0, 1].map(|odd| std::array::from_fn(|lane| line[2 * lane + odd]));
         let lines = singles.as_chunks().0.iter().map(split).collect();
-        Self { space, singles, lines, doubles, square }
+        Self { space, singles, lines, doubles, square, length: square.sqrt() }
+    }
+
+    pub(crate) fn is_zero(&self) -> bool {
+        self.singles.iter().all(|number| *number == 0.0)
+            && self.doubles.iter().all(|number| *number == 0.0)
+    }
+
+    /// Returns the vector with the length 1, unless it is zero or its numbers are extreme.
+    pub(crate) fn direction(&self) -> Option<Vec<f32>> {
+        let factor = 1.0 / self.length;
+        let singles = self.singles.iter().map(|number| number * factor as f32);
+        let doubles = self.doubles.iter().map(|number| (number * factor) as f32);
+        ORDINARY_SQUARES.contains(&self.square).then(|| singles.chain(doubles).collect())
     }
 
     pub(crate) fn distance(&self, to: Stored<'_>, scratch: &mut Vec<f32>) -> f64 {
@@ -179,6 +194,7 @@ impl Origin {
 
     /// Whether the upper half alone proves that the distance is above `limit`. Meanwhile prefetches `ahead`, the upper
     /// half of a later vector.
+    #[inline(always)]
     pub(crate) fn is_beyond(&self, to: Stored<'_>, limit: f64, ahead: &[u8]) -> bool {
         let is_ordinary =
             ORDINARY_SQUARES.contains(&self.square) && ORDINARY_SQUARES.contains(&to.square);
@@ -187,31 +203,36 @@ impl Origin {
         }
         // More than the relative rounding errors of this sum and of the exact one together.
         let rounding = (self.space.dimensions / LANES + 8) as f64 * 4.0 * f64::from(f32::EPSILON);
-        let error = to.square.sqrt() * (TRUNCATION + rounding);
-        let total = if self.space.metric == Metric::L2 {
+        let length = to.square.sqrt();
+        let error = length * (TRUNCATION + rounding);
+        // A distance above this stays above the limit when it is rounded.
+        let limit = limit + (limit.abs() + f64::from(f32::MIN_POSITIVE)) * f64::from(f32::EPSILON);
+        if self.space.metric == Metric::L2 {
             // The triangle inequality.
             let rough = self.rough_sum(to.upper, ahead, |a, b| squared(a - b));
-            squared((rough.sqrt() * (1.0 - rounding) - error).max(0.0))
+            return squared((rough.sqrt() * (1.0 - rounding) - error).max(0.0)) > limit;
+        }
+        // The Cauchy-Schwarz inequality.
+        let product_max = self.rough_sum(to.upper, ahead, |a, b| a * b) + self.length * error;
+        if self.space.metric == Metric::Cosine {
+            limit < 2.0 && product_max < (1.0 - limit) * self.length * length
         } else {
-            // The Cauchy-Schwarz inequality.
-            self.rough_sum(to.upper, ahead, |a, b| a * b) + self.square.sqrt() * error
-        };
-        self.finish(total, to.square) > limit
+            1.0 - product_max > limit
+        }
     }
 
     /// Sums a term over the numbers of this vector and the upper half of another one.
+    #[inline(always)]
     fn rough_sum(&self, upper: &[u8], ahead: &[u8], term: impl Fn(f32, f32) -> f32) -> f64 {
-        let lanes = sum_lines(&self.lines, upper, ahead, &term);
+        let lanes = dispatch!(Level::new(), _ => sum_lines(&self.lines, upper, ahead, &term));
         let done = self.lines.len() * LINE;
         let rest = self.singles[done..].iter().zip(&upper.as_chunks().0[done..]);
         let quarters: [f32; 4] = std::array::from_fn(|at| {
             (lanes[at] + lanes[at + 4]) + (lanes[at + 8] + lanes[at + 12])
         });
-        quarters
-            .into_iter()
-            .chain(rest.map(|(a, b)| term(*a, of_halves(*b, [0; 2]))))
-            .map(f64::from)
-            .sum()
+        let of_lines = (quarters[0] + quarters[2]) + (quarters[1] + quarters[3]);
+        let rest = rest.map(|(a, b)| f64::from(term(*a, of_halves(*b, [0; 2]))));
+        rest.fold(of_lines.into(), |sum, term| sum + term)
     }
 
     fn finish(&self, total: f64, square: f64) -> f64 {
@@ -235,11 +256,11 @@ where
 {
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks(), b.as_chunks());
     let rest = a_rest.iter().zip(b_rest).map(|(a, b)| term(*a, *b));
-    sum_lanes(a, b, &term).into_iter().chain(rest).map(Into::into).sum()
+    let lanes = dispatch!(Level::new(), _ => sum_lanes(a, b, &term));
+    lanes.into_iter().chain(rest).map(Into::into).sum()
 }
 
-/// Inlined into the final sum, the loop would be compiled with narrower SIMD.
-#[inline(never)]
+#[inline(always)]
 fn sum_lanes<F, T: Copy>(a: &[[F; LANES]], b: &[[T; LANES]], term: impl Fn(F, T) -> F) -> [F; LANES]
 where
     F: AddAssign + Copy + Default,
@@ -255,7 +276,7 @@ where
 
 /// Like [`sum_lanes`], for an upper half. Each 32 bits of it give two numbers, by a shift and by a mask. A burst of
 /// prefetches would stall the processor, so there is one for each cache line that is read.
-#[inline(never)]
+#[inline(always)]
 fn sum_lines(
     lines: &[[[f32; LANES]; 2]],
     upper: &[u8],

@@ -63,7 +63,7 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) fn new(identifier: &[u8], is_on_json: bool) -> Self {
-        let path = if is_on_json { json::Path::parse(identifier).ok() } else { None };
+        let path = if is_on_json { parse_path(identifier) } else { None };
         Self { identifier: identifier.to_vec(), path }
     }
 
@@ -92,6 +92,13 @@ impl Source {
         meter.release_to(size);
         first.map(|value| to_value(value, meter)).transpose()
     }
+}
+
+/// As in Redis, `$name` means `$.name` here. To the JSON commands it is a member whose name begins with `$`.
+fn parse_path(text: &[u8]) -> Option<json::Path> {
+    let undotted = text.strip_prefix(b"$").filter(|_| json::Path::is_legacy_text(text));
+    let dotted = undotted.and_then(|rest| json::Path::parse(&[b"$.", rest].concat()).ok());
+    dotted.or_else(|| json::Path::parse(text).ok())
 }
 
 pub(crate) fn to_value(value: json::Value<'_>, meter: &Meter) -> Result<Value> {

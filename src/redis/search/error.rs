@@ -2,7 +2,10 @@
 //!
 //! Programs look for the texts of Redis, so an error that Redis has too keeps its text.
 
-use base::meter::{Exceeded, Meter};
+use base::{
+    meter::{Exceeded, Meter},
+    time::Millis,
+};
 use std::{borrow::Cow, fmt};
 
 /// The options that Redis has and quorate lacks, as pairs of command and option.
@@ -81,6 +84,18 @@ pub(crate) fn shown(word: &[u8]) -> Cow<'_, str> {
 /// Fails if `count` is above `limit`. `of` says what is counted.
 pub(crate) fn at_most(count: usize, limit: usize, of: &str) -> Result<()> {
     if count > limit { Err(Error::beyond(limit, of)) } else { Ok(()) }
+}
+
+/// Runs `work`, and fails if it takes longer than the TIMEOUT of its request.
+pub(crate) fn in_time<T>(
+    meter: &Meter,
+    timeout: Millis,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    if timeout.0 == 0 {
+        return work();
+    }
+    meter.with_timeout(timeout, work).unwrap_or_else(|| Err(fault!("Timeout limit was reached")))
 }
 
 /// The limits on the size of a result, or of a part of one.

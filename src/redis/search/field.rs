@@ -1,7 +1,7 @@
 //! One field of a schema: how it is parsed, and how it is written back as arguments.
 //!
-//! The parameters of HNSW and WITHSUFFIXTRIE only tune the structures of Redis. They are checked and kept, so that a
-//! definition can move back to Redis, and have no effect here.
+//! WITHSUFFIXTRIE and the parameters of HNSW, except EF_RUNTIME, only tune the structures of Redis. They are checked
+//! and kept, so that a definition can move back to Redis, and have no effect here.
 
 use std::collections::BTreeMap;
 

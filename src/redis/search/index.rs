@@ -3,21 +3,21 @@
 //! The caller updates each key that the definition covers whenever it changes. An update may take several slices, and
 //! meanwhile the index answers only FT.INFO.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::proto::Args;
 
 use crate::{
     contents::{
         Contents, Structure,
-        extract::{self, Failure, Stop},
+        extract::{self, Failure, Header, Stop},
         insertion::{Insertion, Slice},
         removal::Removal,
     },
     definition::Definition,
     document::{Document, Keyspace},
-    error::{Result, ResultLimit, fault},
-    info::{self, Info},
+    error::{Result, ResultLimit, fault, in_time},
+    info::{self, Failures, Info},
     matching::Context,
     part::{Content, Part},
     query::{parser, tree::Options},
@@ -60,8 +60,8 @@ pub enum Progress {
 pub struct Index {
     definition: Definition,
     contents: Contents,
-    /// The keys of malformed documents.
-    failures: Dictionary<Failure>,
+    /// The keys of malformed documents, each with its malformed field unless the FILTER has failed.
+    failures: Dictionary<(Failure, Option<usize>)>,
     /// The keys that have a due time.
     due_ms: Dictionary<u64>,
     /// The same times in order, with their ids in `due_ms`.
@@ -73,10 +73,11 @@ pub struct Index {
     is_excluding: bool,
     memory: u64,
     has_failed: bool,
+    seed: u64,
 }
 
 impl Index {
-    /// Returns an empty index. The seed is for hash tables, and affects no result.
+    /// Returns an empty index. The seed is for hashes, and affects no result.
     pub fn new(definition: Definition, seed: u64) -> Self {
         Self {
             contents: Contents::new(&definition, seed),
@@ -89,6 +90,7 @@ impl Index {
             is_excluding: false,
             memory: 0,
             has_failed: false,
+            seed,
         }
     }
 
@@ -110,9 +112,10 @@ impl Index {
         let progress = match self.run_update(update, work, memory_max) {
             Ok(()) => Progress::Done,
             Err(Stop::Malformed(failure)) => {
+                let field = self.insertion.as_ref().map(Insertion::field);
                 self.abandon();
                 let id = self.failures.insert(update.key);
-                *self.failures.value_mut(id) = failure;
+                *self.failures.value_mut(id) = (failure, field);
                 self.is_excluding = self.run_removal(work).is_err();
                 if self.is_excluding { Progress::Paused } else { Progress::Done }
             }
@@ -158,18 +161,16 @@ impl Index {
         Ok(Part(match Words(args).peek(0).as_str() {
             "FT.AGGREGATE" => {
                 let request = Aggregation::parse(args, keyspace.meter())?;
-                Content::Matches(rows::collect(
-                    &self.context(&request.options, keyspace)?,
-                    &request,
-                )?)
+                let collect =
+                    || rows::collect(&self.context(&request.options, keyspace)?, &request);
+                Content::Matches(in_time(keyspace.meter(), request.options.timeout, collect)?)
             }
             "FT.INFO" => Content::Info(Box::new(self.info(keyspace, progress))),
             "FT.SEARCH" => {
                 let request = Search::parse(args)?;
-                Content::Matches(select::select(
-                    &self.context(&request.options, keyspace)?,
-                    &request,
-                )?)
+                let select =
+                    || select::select(&self.context(&request.options, keyspace)?, &request);
+                Content::Matches(in_time(keyspace.meter(), request.options.timeout, select)?)
             }
             "FT.TAGVALS" => {
                 Content::Tags(self.tags(Words(args.from(2)).word("FT.TAGVALS")?, keyspace)?)
@@ -189,18 +190,22 @@ impl Index {
             if std::mem::take(&mut self.is_excluding) {
                 return Ok(());
             }
-            self.forget(key);
+            self.set_due(key, document.and(due_ms));
+            let header = document.map_or(Ok(None), |document| {
+                extract::header(&self.definition, key, document, self.seed, work)
+            });
+            let doc = self.contents.docs.find(key);
+            if let (Some(doc), Ok(Some(Header { digest: Some(digest), .. }))) = (doc, header)
+                && self.contents.docs.value(doc).digest == Some(digest)
+            {
+                return Ok(());
+            }
+            if let Some(id) = self.failures.find(key) {
+                self.failures.remove(id);
+            }
+            self.removal = doc.map(|doc| Removal::begin(&mut self.contents, doc));
             self.run_removal(work)?;
-            let Some(document) = document else { return Ok(()) };
-            if let Some(due_ms) = due_ms {
-                let id = self.due_ms.insert(key);
-                *self.due_ms.value_mut(id) = due_ms;
-                self.by_time.insert((due_ms, id));
-            }
-            if extract::is_wanted(&self.definition, key, document, work)? {
-                let header = extract::header(&self.definition, document, work)?;
-                self.insertion = Some(Insertion::begin(&mut self.contents, key, header));
-            }
+            self.insertion = header?.map(|it| Insertion::begin(&mut self.contents, key, it));
         }
         let memory_max = (memory_max as usize).saturating_sub(self.memory_of_keys());
         let Self { definition, contents, insertion, .. } = self;
@@ -225,16 +230,14 @@ impl Index {
         Ok(())
     }
 
-    /// Begins to remove all that the index has of a key.
-    fn forget(&mut self, key: &[u8]) {
-        if let Some(doc) = self.contents.docs.find(key) {
-            self.removal = Some(Removal::begin(&mut self.contents, doc));
-        }
-        if let Some(id) = self.failures.find(key) {
-            self.failures.remove(id);
-        }
+    fn set_due(&mut self, key: &[u8], due_ms: Option<u64>) {
         if let Some(id) = self.due_ms.find(key) {
             self.by_time.remove(&(self.due_ms.remove(id), id));
+        }
+        if let Some(due_ms) = due_ms {
+            let id = self.due_ms.insert(key);
+            *self.due_ms.value_mut(id) = due_ms;
+            self.by_time.insert((due_ms, id));
         }
     }
 
@@ -266,22 +269,24 @@ impl Index {
         } else {
             self.contents.docs.len()
         };
-        let failures = || {
-            self.failures
-                .ids()
-                .filter(|id| !is_restricted || keyspace.is_visible(self.failures.name(*id)))
-        };
-        let first = failures().min_by_key(|id| self.failures.name(*id));
+        let (mut all, mut by_field) = (Failures::default(), BTreeMap::<_, Failures>::new());
+        for id in self.failures.ids() {
+            let (key, (reason, field)) = (self.failures.name(id), *self.failures.value(id));
+            if !is_restricted || keyspace.is_visible(key) {
+                all.add(1, key, reason.as_bytes());
+                if let Some(field) = field {
+                    by_field.entry(field).or_default().add(1, key, reason.as_bytes());
+                }
+            }
+        }
         Info {
             definition: self.definition.clone(),
             progress,
-            counts: info::counts(&self.contents, docs, failures().count()),
-            failure: match first {
-                Some(id) => {
-                    Some((self.failures.name(id).into(), Vec::from(*self.failures.value(id))))
-                }
-                None => self.has_failed.then(|| (Vec::new(), info::FAILED.into())),
-            },
+            counts: info::counts(&self.contents, docs, all.count as usize),
+            failure: all
+                .first
+                .or_else(|| self.has_failed.then(|| (Vec::new(), info::FAILED.into()))),
+            by_field,
         }
     }
 

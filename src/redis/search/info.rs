@@ -3,6 +3,8 @@
 //! Programs read parts of the reply by position, so it has the order of Redis. The figures of Redis about past
 //! queries are left out.
 
+use std::collections::BTreeMap;
+
 use base::proto::{Style, reply::ReplyWriter};
 
 use crate::{
@@ -46,7 +48,27 @@ pub(crate) struct Info {
     pub(crate) progress: f64,
     pub(crate) counts: Counts,
     /// The least key of a malformed document, and what is wrong with it.
-    pub(crate) failure: Option<(Vec<u8>, Vec<u8>)>,
+    pub(crate) failure: Option<KeyAndReason>,
+    /// The malformed documents by the position of their first malformed field.
+    pub(crate) by_field: BTreeMap<usize, Failures>,
+}
+
+type KeyAndReason = (Vec<u8>, Vec<u8>);
+
+/// A number of malformed documents, and the one with the least key.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Failures {
+    pub(crate) count: u64,
+    pub(crate) first: Option<KeyAndReason>,
+}
+
+impl Failures {
+    pub(crate) fn add(&mut self, count: u64, key: &[u8], reason: &[u8]) {
+        self.count = self.count.saturating_add(count);
+        if self.first.as_ref().is_none_or(|(least, _)| key < &least[..]) {
+            self.first = Some((key.to_vec(), reason.to_vec()));
+        }
+    }
 }
 
 pub(crate) fn counts(contents: &Contents, docs: usize, failures: usize) -> Counts {
@@ -77,6 +99,10 @@ impl Info {
             *sum = sum.saturating_add(count);
         }
         self.failure = self.failure.take().into_iter().chain(other.failure).min();
+        for (field, Failures { count, first }) in other.by_field {
+            let (key, reason) = first.unwrap_or_default();
+            self.by_field.entry(field).or_default().add(count, &key, &reason);
+        }
     }
 
     pub(crate) fn write(&self, cursors: CursorCounts, reply: &mut ReplyWriter<'_>) {
@@ -133,7 +159,8 @@ impl Info {
                 Item::List(words.iter().map(|word| Item::Text(word)).collect()),
             ));
         }
-        entries.push(("Index Errors", self.describe_errors(failures)));
+        entries.push(("Index Errors", describe_errors(failures, self.failure.as_ref())));
+        entries.push(("field statistics", self.describe_fields()));
         Item::Map(entries).write(reply);
     }
 
@@ -141,19 +168,35 @@ impl Info {
         self.failure.as_ref().is_some_and(|(_, reason)| reason == FAILED)
     }
 
-    fn describe_errors(&self, failures: f64) -> Item<'_> {
-        let (key, reason): (&[u8], &[u8]) =
-            self.failure.as_ref().map_or((b"N/A", b"N/A"), |(key, reason)| (key, reason));
-        let mut errors = vec![
-            ("indexing failures", Item::Integer(failures)),
-            ("last indexing error", Item::Text(reason)),
-            ("last indexing error key", Item::Text(key)),
-        ];
-        if self.has_failed() {
-            errors.push(("background indexing status", Item::word("OOM failure")));
+    fn describe_fields(&self) -> Item<'_> {
+        let mut fields = Vec::new();
+        for (at, field) in self.definition.fields.iter().enumerate() {
+            let errors = match self.by_field.get(&at) {
+                Some(failures) => describe_errors(failures.count as f64, failures.first.as_ref()),
+                None => describe_errors(0.0, None),
+            };
+            fields.push(Item::Map(vec![
+                ("identifier", Item::Text(&field.source.identifier)),
+                ("attribute", Item::Text(&field.name)),
+                ("Index Errors", errors),
+            ]));
         }
-        Item::Map(errors)
+        Item::List(fields)
     }
+}
+
+fn describe_errors(count: f64, first: Option<&KeyAndReason>) -> Item<'_> {
+    let (key, reason): (&[u8], &[u8]) =
+        first.map_or((b"N/A", b"N/A"), |(key, reason)| (key, reason));
+    let mut errors = vec![
+        ("indexing failures", Item::Integer(count)),
+        ("last indexing error", Item::Text(reason)),
+        ("last indexing error key", Item::Text(key)),
+    ];
+    if reason == FAILED {
+        errors.push(("background indexing status", Item::word("OOM failure")));
+    }
+    Item::Map(errors)
 }
 
 fn describe_cursors(CursorCounts { all, of_index }: CursorCounts) -> Item<'static> {

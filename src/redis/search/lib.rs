@@ -7,7 +7,7 @@
 //! merges the parts into the reply. Without shards there is one part.
 //!
 //! Invariant: a reply depends only on the current documents, and not on the order in which they were indexed.
-//! So ties are broken by key, sums are exact, and vector search compares all vectors instead of walking a graph.
+//! So ties are broken by key, sums are exact, and vector search scans short codes instead of walking a graph.
 //!
 //! This crate has no clock and no threads. It stores no documents: it reads them through a [`Keyspace`].
 

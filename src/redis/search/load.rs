@@ -13,7 +13,7 @@ use crate::{
     query::tree::VectorClause,
     rank::SortKey,
     tables::{dictionary::Bytes, paged::Paged},
-    value::{Name, Row, Value},
+    value::{Name, Row, Value, keeps_its_digits},
 };
 use base::meter::Meter;
 
@@ -38,7 +38,6 @@ impl<'a> Property<'a> {
     pub(crate) fn returned(context: &'a Context<'a>, identifier: &[u8]) -> Result<Self> {
         let is_on_json = context.definition.is_on_json();
         Ok(match (Self::implicit(context, identifier), context.definition.field(identifier)) {
-            (Some(property @ Self::Number(_)), _) if !is_on_json => property,
             (_, Some((_, field))) => Self::Returned(Cow::Borrowed(&field.source)),
             (Some(property), None) => property,
             (None, None) => {
@@ -60,11 +59,6 @@ impl<'a> Property<'a> {
 
     pub(crate) const fn first(source: &'a Source) -> Self {
         Self::First(Cow::Borrowed(source))
-    }
-
-    /// Makes a returned property fit for computing, which the JSON array of dialect 3 is not.
-    pub(crate) fn into_first(self) -> Self {
-        if let Self::Returned(source) = self { Self::First(source) } else { self }
     }
 
     fn implicit(context: &'a Context<'a>, name: &[u8]) -> Option<Self> {
@@ -158,6 +152,28 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
+    /// Adds a loaded property that steps compute with. They need a number, or one value of a JSON document. So the
+    /// stored value follows it, as [`Row::properties`] says.
+    pub(crate) fn add_input(
+        &mut self,
+        context: &'a Context<'a>,
+        name: &Name,
+        identifier: &[u8],
+    ) -> Result<()> {
+        let stored = Property::returned(context, identifier)?;
+        let input = match (&stored, Property::implicit(context, identifier)) {
+            _ if self.has(name) => return Ok(()),
+            (Property::Returned(source), _) if context.definition.is_on_json() => {
+                Property::First(source.clone())
+            }
+            (_, Some(number @ Property::Number(_))) => number,
+            _ => return self.add(name, stored, context.meter),
+        };
+        self.add(name, input, context.meter)?;
+        self.properties.push((name.clone(), stored));
+        Ok(())
+    }
+
     pub(crate) fn load(&self, context: &'a Context<'a>, doc: u32, distance: f64) -> Result<Row> {
         let mut row = Row {
             key: context.contents.docs.name(doc).to_vec(),
@@ -188,7 +204,10 @@ impl<'a> Loader<'a> {
                 }
                 _ => property.in_index(context, doc).map(SortKey::into_value),
             };
-            if let Some(value) = value {
+            let input = row.properties.last().filter(|(own, _)| own == name);
+            if let Some(value) = value
+                && input.is_none_or(|(_, input)| !input.is_whole(&value))
+            {
                 size += value.size();
                 context.limit().check(size)?;
                 row.properties.push((name.clone(), value));
@@ -217,7 +236,7 @@ impl<'a> Loader<'a> {
                 outcome?;
             }
             Some(Document::Json(root)) => {
-                let text = if context.options.dialect >= 3 {
+                let text = if context.options.returns_arrays() {
                     returned(context, &[root])?
                 } else {
                     Some(to_text(context.meter, |writer| writer.value(root))?)
@@ -246,8 +265,13 @@ fn read(
 
 fn returned(context: &Context<'_>, selected: &[json::Value<'_>]) -> Result<Option<Value>> {
     let Some(&first) = selected.first() else { return Ok(None) };
-    if context.options.dialect < 3 || !context.definition.is_on_json() {
-        return to_value(first, context.meter).map(Some);
+    if !context.options.returns_arrays() || !context.definition.is_on_json() {
+        return match to_value(first, context.meter)? {
+            Value::Number(number) if !keeps_its_digits(number) => {
+                to_text(context.meter, |writer| writer.value(first)).map(Some)
+            }
+            value => Ok(Some(value)),
+        };
     }
     let mut text = Vec::new();
     let size_max = context.keyspace.size_max().min(context.meter.size_left() / 2);

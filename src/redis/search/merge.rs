@@ -10,7 +10,7 @@ use base::{
 use crate::{
     aggregate::steps::{Page, Step, Table},
     cursors::{Client, Cursors},
-    error::{Error, Result, ResultLimit, fault},
+    error::{Error, Result, ResultLimit, fault, in_time},
     part::{Content, Hit, Matches, Part},
     rank::{Best, Rank, SortKey},
     reply::{write_hits, write_rows, write_value},
@@ -37,7 +37,8 @@ pub fn answer(
         ("FT.AGGREGATE", Content::Matches(matches)) => {
             let request = Aggregation::parse(args, meter)?;
             let base = meter.size();
-            let table = aggregate(matches, &request, limit)?;
+            let table =
+                in_time(meter, request.options.timeout, || aggregate(matches, &request, limit))?;
             limit.hold(base, size_of_rows(&table.rows))?;
             match request.cursor {
                 Some(options) => cursors.open(index, table, options, client, reply)?,

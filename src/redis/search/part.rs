@@ -3,6 +3,8 @@
 //! A part begins with a byte for its kind. Its fields follow in the order of their declaration, and each list begins
 //! with its length. Decoding trusts nothing: it allocates only for bytes that are there, and limits the nesting.
 
+use std::collections::BTreeMap;
+
 use base::record::fields::{Body, Fields};
 
 use crate::{
@@ -61,9 +63,7 @@ impl Part {
             Content::Info(info) => {
                 let body = body.u8(0).long(&info.definition.encode()).u64(info.progress.to_bits());
                 let body = info.counts.iter().fold(body, |body, count| body.u64(*count));
-                write_list(body, info.failure.as_slice(), &|body, (key, reason)| {
-                    body.long(key).long(reason)
-                })
+                write_failures(body, info)
             }
             Content::Matches(matches) => write_matches(body.u8(1), matches),
             Content::Tags(tags) => write_list(body.u8(2), tags, &write_value),
@@ -81,11 +81,10 @@ impl Part {
                 for count in &mut counts {
                     *count = fields.u64()?;
                 }
-                let failure = read_list(fields, &|fields| {
-                    Some((fields.long()?.to_vec(), fields.long()?.to_vec()))
-                })?
-                .pop();
-                Content::Info(Box::new(Info { definition, progress, counts, failure }))
+                let mut info =
+                    Info { definition, progress, counts, failure: None, by_field: BTreeMap::new() };
+                read_failures(fields, &mut info)?;
+                Content::Info(Box::new(info))
             }
             1 => Content::Matches(read_matches(fields)?),
             2 => Content::Tags(read_list(fields, &read_value)?),
@@ -93,6 +92,31 @@ impl Part {
         };
         fields.is_empty().then_some(Self(content))
     }
+}
+
+/// Writes a list of pairs, whose last is the failure of the index. Earlier releases read only that one. Each of
+/// the others has a field with its count and key, and then the reason.
+fn write_failures<'v>(body: Body<'v>, info: &Info) -> Body<'v> {
+    let mut pairs = Vec::new();
+    for (field, failures) in &info.by_field {
+        let (mut head, (key, reason)) = (Vec::new(), failures.first.clone().unwrap_or_default());
+        Body::of(&mut head).u32(*field as u32).u64(failures.count).long(&key);
+        pairs.push((head, reason));
+    }
+    pairs.extend(info.failure.clone());
+    write_list(body, &pairs, &|body, (head, reason)| body.long(head).long(reason))
+}
+
+fn read_failures(fields: &mut Fields<'_>, info: &mut Info) -> Option<()> {
+    let mut pairs =
+        read_list(fields, &|fields| Some((fields.long()?.to_vec(), fields.long()?.to_vec())))?;
+    info.failure = pairs.pop();
+    for (head, reason) in pairs {
+        let head = &mut Fields::of(&head);
+        let (field, count, key) = (head.u32()?, head.u64()?, head.long()?);
+        info.by_field.entry(field as usize).or_default().add(count, key, &reason);
+    }
+    Some(())
 }
 
 fn write_matches<'v>(body: Body<'v>, matches: &Matches) -> Body<'v> {

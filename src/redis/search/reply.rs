@@ -97,8 +97,8 @@ fn write_results(
 
 fn write_properties(row: &Row, reply: &mut ReplyWriter<'_>) {
     label("extra_attributes", reply);
-    reply.map(row.properties.len());
-    for (name, value) in &row.properties {
+    reply.map(row.returned().count());
+    for (name, value) in row.returned() {
         reply.bulk(name);
         write_value(value, reply);
     }

@@ -2,7 +2,7 @@
 //!
 //! They are parsed without the definition of the index, because the node that merges the parts needs them too.
 
-use base::{meter::Meter, proto::Args};
+use base::{meter::Meter, proto::Args, time::Millis};
 
 use crate::{
     aggregate::{
@@ -172,7 +172,7 @@ impl CursorOptions {
 }
 
 fn start_options<'a>(words: &mut Words<'a>) -> Result<Options<'a>> {
-    Ok(Options { text: words.word("the query")?, dialect: 1, ..Options::default() })
+    Ok(Options { text: words.word("the query")?, ..Options::default() })
 }
 
 /// Parses an option that both commands have. Returns false if it is none.
@@ -183,7 +183,7 @@ fn parse_option<'a>(
 ) -> Result<bool> {
     match option {
         "DIALECT" => match words.count(option) {
-            Ok(dialect @ 1..=4) => options.dialect = dialect,
+            Ok(dialect @ 1..=4) => options.dialect = Some(dialect),
             _ => return Err(fault!("DIALECT requires a non negative integer >=1 and <= 4")),
         },
         "INFIELDS" => options.in_fields = Some(words.list(option)?),
@@ -205,10 +205,7 @@ fn parse_option<'a>(
         "SLOP" => {
             options.proximity.slop = if words.eat("-1") { None } else { Some(words.count(option)?) }
         }
-        // The caller has the clock, and decides when a request is overdue.
-        "TIMEOUT" => {
-            words.count(option)?;
-        }
+        "TIMEOUT" => options.timeout = Millis(words.count(option)? as u64),
         "VERBATIM" => options.is_verbatim = true,
         // The total is always exact.
         "WITHCOUNT" | "WITHOUTCOUNT" => {}

@@ -82,12 +82,12 @@ fn loader<'a>(context: &'a Context<'a>, request: &Aggregation<'_>) -> Result<Loa
     let mut inputs = BTreeSet::new();
     inputs.extend(request.steps.iter().flat_map(Step::inputs).map(|name| &name[..]));
     for wanted in &request.loaded {
-        let property = Property::returned(context, wanted.identifier)?;
-        loader.add(
-            &wanted.name,
-            if inputs.contains(&*wanted.name) { property.into_first() } else { property },
-            context.meter,
-        )?;
+        if inputs.contains(&*wanted.name) {
+            loader.add_input(context, &wanted.name, wanted.identifier)?;
+        } else {
+            let property = Property::returned(context, wanted.identifier)?;
+            loader.add(&wanted.name, property, context.meter)?;
+        }
     }
     let mut computed = BTreeSet::new();
     computed.extend(request.adds_scores.then_some(SCORE));
@@ -102,12 +102,11 @@ fn loader<'a>(context: &'a Context<'a>, request: &Aggregation<'_>) -> Result<Loa
             if is_grouped {
                 return Err(fault!("Property `{}` not loaded nor in pipeline", shown(name)));
             }
-            let property = if loads_hash {
-                Property::returned(context, name)?
+            if loads_hash {
+                loader.add_input(context, name, name)?;
             } else {
-                Property::required(context, name)?
-            };
-            loader.add(name, property, context.meter)?;
+                loader.add(name, Property::required(context, name)?, context.meter)?;
+            }
         }
         match step {
             Step::Apply(_, name) => {

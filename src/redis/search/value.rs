@@ -49,6 +49,12 @@ impl Value {
         }
     }
 
+    /// Whether this value is all that `stored` says. A number may have lost digits, in its parsing or its writing.
+    pub(crate) fn is_whole(&self, stored: &Self) -> bool {
+        let Self::Number(number) = *self else { return self == stored };
+        stored.to_number() == Some(number) && keeps_its_digits(number)
+    }
+
     /// Returns the items of a list, or else the value itself.
     pub(crate) fn items(&self) -> &[Self] {
         if let Self::List(items) = self { items } else { std::slice::from_ref(self) }
@@ -112,6 +118,8 @@ pub(crate) struct Row {
     pub(crate) key: Vec<u8>,
     /// The distance in a KNN query, and otherwise 0.
     pub(crate) distance: f64,
+    /// A name may occur twice in a row. Steps then compute with the first value, and the reply has the second, which is
+    /// the one that the document stores.
     pub(crate) properties: Vec<(Name, Value)>,
 }
 
@@ -125,12 +133,23 @@ impl Row {
         self.properties.iter().find(|(own, _)| **own == *name).map(|(_, value)| value)
     }
 
+    /// Returns the stored value of a property, if it is not the one that steps compute with.
+    pub(crate) fn stored(&self, name: &[u8]) -> Option<&Value> {
+        self.properties.iter().filter(|(own, _)| **own == *name).nth(1).map(|(_, value)| value)
+    }
+
+    /// Returns the properties as a reply has them.
+    pub(crate) fn returned(&self) -> impl Iterator<Item = &(Name, Value)> {
+        self.properties.chunk_by(|a, b| a.0 == b.0).filter_map(<[_]>::last)
+    }
+
     /// Returns the most steps that it takes to find a property.
     pub(crate) const fn search_steps(&self, name: &[u8]) -> usize {
         self.properties.len() * (1 + name.len() / 32)
     }
 
     pub(crate) fn set(&mut self, name: &Name, value: Value) {
+        self.properties.dedup_by(|second, first| second.0 == *name && first.0 == *name);
         match self.properties.iter_mut().find(|(own, _)| own == name) {
             Some((_, old)) => *old = value,
             None => self.properties.push((name.clone(), value)),
@@ -172,6 +191,13 @@ pub(crate) fn parse_number(text: &[u8]) -> Option<f64> {
 
 pub(crate) fn parse_count(text: &[u8]) -> Option<usize> {
     str::from_utf8(text).ok()?.parse().ok()
+}
+
+/// Whether a number is sure to be the one that it was parsed from, and [`format_number`] writes all of it.
+pub(crate) fn keeps_its_digits(number: f64) -> bool {
+    const EXACT_INTEGER_MAX: f64 = ((1_u64 << f64::MANTISSA_DIGITS) - 1) as f64;
+    number.abs() <= EXACT_INTEGER_MAX
+        && (number.fract() == 0.0 || format_number(number).parse() == Ok(number))
 }
 
 /// Writes a property as Redis does: an integer in full, and another number with 12 digits.

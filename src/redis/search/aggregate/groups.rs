@@ -1,6 +1,8 @@
 //! GROUPBY: the groups of rows, each with the states of its reducers.
 //!
 //! A row whose property is a list belongs to a group for each item. Groups come out in the order of their values.
+//!
+//! If a property also has a [stored](Row::stored) value, the group has a list of both.
 
 use std::collections::BTreeMap;
 
@@ -80,10 +82,15 @@ impl Groups {
             for name in &grouping.properties {
                 let items = row.get(name).items();
                 let value = items.get(combination % items.len().max(1)).unwrap_or(&Value::Null);
-                size += value.size();
+                let stored = row.stored(name);
+                let added = value.size() + stored.map_or(0, Value::size);
+                size += added;
                 limit.check(size)?;
-                meter.spend(row.search_steps(name) + value.size() / 8)?;
-                values.push(value.clone());
+                meter.spend(row.search_steps(name) + added / 8)?;
+                values.push(match stored {
+                    Some(stored) => Value::List(vec![value.clone(), stored.clone()]),
+                    None => value.clone(),
+                });
                 combination /= items.len().max(1);
             }
             let states = self.states.entry(values).or_insert_with(|| {
@@ -124,13 +131,21 @@ impl Groups {
     }
 
     pub(crate) fn finish(self, grouping: &Grouping, meter: &Meter) -> Result<Vec<Row>> {
-        let mut rows = Vec::with_capacity(self.states.len());
-        for (values, states) in self.states {
+        let (mut rows, mut groups) =
+            (Vec::with_capacity(self.states.len()), Vec::from_iter(self.states));
+        // A group with a stored value belongs where its first value is.
+        groups.sort_by(|(a, _), (b, _)| a.iter().map(Value::items).cmp(b.iter().map(Value::items)));
+        for (values, states) in groups {
             meter.spend(1 + states.iter().map(|state| 1 + state.size / 4).sum::<usize>())?;
-            let results =
-                grouping.reducers.iter().zip(states).map(|(reducer, state)| reducer.finish(state));
-            let properties =
-                grouping.outputs().cloned().zip(values.into_iter().chain(results)).collect();
+            let mut properties = Vec::new();
+            for (name, value) in grouping.properties.iter().zip(values) {
+                properties.extend(value.items().iter().map(|item| (name.clone(), item.clone())));
+            }
+            for (reducer, state) in grouping.reducers.iter().zip(states) {
+                let (result, stored) = reducer.finish(state);
+                let values = [result].into_iter().chain(stored);
+                properties.extend(values.map(|value| (reducer.name.clone(), value)));
+            }
             rows.push(Row { properties, ..Row::default() });
         }
         Ok(rows)

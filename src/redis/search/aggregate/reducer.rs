@@ -13,6 +13,8 @@ use crate::{
 
 /// A state is compacted when it has doubled, and grown by this many values.
 const SLACK: usize = 16;
+/// The position of the value in a candidate of FIRST_VALUE or RANDOM_SAMPLE.
+const VALUE_AT: usize = 3;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Reducer {
@@ -116,29 +118,31 @@ impl Reducer {
             Function::Sample(_) => inputs.clone().map(|input| input.items().len()).sum(),
             _ => 0,
         };
-        inputs.map(Value::size).sum::<usize>() + candidates * candidate_size
+        let stored = self.properties.first().and_then(|name| row.stored(name));
+        inputs.chain(stored).map(Value::size).sum::<usize>() + candidates * candidate_size
     }
 
     pub(crate) fn add(&self, state: &mut State, row: &Row) {
         let input = |at: usize| self.properties.get(at).map_or(&Value::Null, |name| row.get(name));
-        let items = input(0).items().iter().filter(|item| !item.is_null());
-        // A candidate is a list of what orders it, and then the value.
-        let candidate = |by: Value, value: &Value| {
-            Value::List(vec![
-                by,
-                Value::Number(row.distance),
-                Value::Text(row.key.clone()),
-                value.clone(),
-            ])
+        let is_value = |item: &&Value| !item.is_null();
+        let items = input(0).items().iter().filter(is_value);
+        let stored = || self.properties.first().and_then(|name| row.stored(name));
+        let listed = || stored().unwrap_or_else(|| input(0)).items().iter().filter(is_value);
+        // A candidate is a list of what orders it, then the value, and then the stored value if that differs.
+        let candidate = |by: Value, value: &Value, stored: Option<&Value>| {
+            let key = Value::Text(row.key.clone());
+            let mut list = vec![by, Value::Number(row.distance), key, value.clone()];
+            list.extend(stored.cloned());
+            Value::List(list)
         };
         match self.function {
             Function::Count => state.count += 1,
             Function::CountDistinct | Function::ToList => {
-                items.for_each(|item| state.push(item.clone()))
+                listed().for_each(|item| state.push(item.clone()))
             }
-            Function::First { .. } => state.push(candidate(input(1).clone(), input(0))),
-            Function::Sample(_) => items.for_each(|item| {
-                state.push(candidate(Value::Number(xxh3_64(&row.key) as f64), item))
+            Function::First { .. } => state.push(candidate(input(1).clone(), input(0), stored())),
+            Function::Sample(_) => listed().for_each(|item| {
+                state.push(candidate(Value::Number(xxh3_64(&row.key) as f64), item, None))
             }),
             Function::Average
             | Function::Deviation
@@ -156,11 +160,18 @@ impl Reducer {
         }
     }
 
-    pub(crate) fn finish(&self, state: State) -> Value {
+    /// Returns the result, and its [stored](Row::stored) value if it has one.
+    pub(crate) fn finish(&self, state: State) -> (Value, Option<Value>) {
         let values = self.compact(state.values);
+        let first = values.first().filter(|_| matches!(self.function, Function::First { .. }));
+        let stored = first.and_then(|candidate| candidate.items().get(VALUE_AT + 1).cloned());
+        (self.result(values, state.count as f64), stored)
+    }
+
+    fn result(&self, values: Vec<Value>, count: f64) -> Value {
         let numbers = values.iter().filter_map(Value::to_number);
-        let mut chosen = values.iter().filter_map(|candidate| candidate.items().last().cloned());
-        let count = state.count as f64;
+        let mut chosen =
+            values.iter().filter_map(|candidate| candidate.items().get(VALUE_AT).cloned());
         Value::Number(match self.function {
             Function::Average => rounded(exact_sum(&values)) / count.max(1.0),
             Function::Count => count,

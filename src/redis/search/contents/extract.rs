@@ -2,10 +2,11 @@
 //!
 //! As in Redis, one malformed field excludes the whole document, and null in JSON is neither a value nor missing.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, num::NonZeroU64};
 
 use base::meter::{Exceeded, Meter};
 use json::Value as Json;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
     definition::Definition,
@@ -21,6 +22,9 @@ use crate::{
 
 /// The steps of looking up a field, besides those of its path.
 const FIELD_STEPS: usize = 16;
+/// A document has no digest if that takes more steps, which is after about 16 MiB of text.
+const DIGEST_STEPS_MAX: usize = 65_536;
+const HASHED_PER_STEP: usize = 256;
 const TOO_MANY: Failure = "The path selects too many values";
 const TOO_COSTLY: Failure = "The FILTER takes more than 32000000 steps";
 const WRONG_TYPE: Failure = "Invalid JSON type for the field";
@@ -41,6 +45,8 @@ pub(crate) enum Stop {
 pub(crate) struct Header {
     pub(crate) language: Language,
     pub(crate) score: f32,
+    /// A hash of all that the index takes from the document.
+    pub(crate) digest: Option<NonZeroU64>,
 }
 
 /// One of the values of a field.
@@ -107,7 +113,7 @@ impl Item<'_> {
 }
 
 /// Whether a document has the type of the index, and passes its FILTER.
-pub(crate) fn is_wanted(
+fn is_wanted(
     definition: &Definition,
     key: &[u8],
     document: Document<'_>,
@@ -141,11 +147,17 @@ pub(crate) fn is_wanted(
     })
 }
 
+/// Returns `None` if the index does not want the document. The seed is that of the digest.
 pub(crate) fn header(
     definition: &Definition,
+    key: &[u8],
     document: Document<'_>,
+    seed: u64,
     work: &mut Work,
-) -> Result<Header, Stop> {
+) -> Result<Option<Header>, Stop> {
+    if !is_wanted(definition, key, document, work)? {
+        return Ok(None);
+    }
     let mut read = |source: &Option<Source>| {
         let Some(source) = source else { return Ok(None) };
         work.metered(u64::MAX, |meter| {
@@ -156,10 +168,40 @@ pub(crate) fn header(
     let language =
         read(&definition.language_field)?.and_then(|name| Language::parse(&name.to_text()?).ok());
     let score = read(&definition.score_field)?.and_then(|score| score.to_number());
-    Ok(Header {
-        language: language.unwrap_or(definition.language),
-        score: score.unwrap_or(definition.score).clamp(0.0, f32::MAX.into()) as f32,
-    })
+    let language = language.unwrap_or(definition.language);
+    let score = score.unwrap_or(definition.score).clamp(0.0, f32::MAX.into()) as f32;
+    let seed = xxh3_64_with_seed(language.name.as_bytes(), seed ^ u64::from(score.to_bits()));
+    Ok(Some(Header { language, score, digest: digest(definition, document, seed, work) }))
+}
+
+/// Hashes the values of all fields, unless one is malformed or they take too long.
+fn digest(
+    definition: &Definition,
+    document: Document<'_>,
+    mut hash: u64,
+    work: &mut Work,
+) -> Option<NonZeroU64> {
+    let end = work.total() + DIGEST_STEPS_MAX;
+    let mut add = |kind: u64, bytes: &[u8]| hash = xxh3_64_with_seed(bytes, hash ^ kind);
+    for field in &definition.fields {
+        let steps_max = end.checked_sub(work.total())? as u64;
+        let selected = Selected::of(field, document, work, steps_max).ok()?;
+        add(0, &[selected.is_missing().into()]);
+        for item in selected.items(field, 0) {
+            let item = item.ok()?;
+            let (kind, bytes): (u64, &[u8]) = match &item {
+                Item::Null => (1, &[]),
+                Item::Number(number) => (2, &number.to_le_bytes()),
+                Item::String(string) => (3, string),
+                Item::Vector(blob) => (4, blob),
+            };
+            let steps = 1 + item.size() / 8 + bytes.len() / HASHED_PER_STEP;
+            end.checked_sub(work.total() + steps)?;
+            work.spend(steps);
+            add(kind, bytes);
+        }
+    }
+    NonZeroU64::new(hash)
 }
 
 /// Whether a malformed field is found before `work` is spent.

@@ -28,7 +28,7 @@ const STEPS_PER_CHECK: usize = 8192;
 #[derive(Clone, Debug)]
 pub(crate) struct Insertion {
     doc: u32,
-    score: f32,
+    header: Header,
     draft: Draft,
     /// The position of the current field in the schema.
     field: usize,
@@ -63,7 +63,7 @@ impl Insertion {
     pub(crate) fn begin(contents: &mut Contents, key: &[u8], header: Header) -> Self {
         Self {
             doc: contents.docs.insert(key),
-            score: header.score,
+            header,
             draft: Draft::new(header.language),
             field: 0,
             cursor: Cursor::default(),
@@ -90,9 +90,14 @@ impl Insertion {
         let frequency_max = frequency_max.saturating_add(self.vector_fields);
         contents.length += u64::from(length);
         contents.forward_size += forward.len().next_multiple_of(16);
-        *contents.docs.value_mut(self.doc) =
-            Doc { forward, score: self.score, length, frequency_max };
+        let Header { score, digest, .. } = self.header;
+        *contents.docs.value_mut(self.doc) = Doc { forward, score, digest, length, frequency_max };
         self.doc
+    }
+
+    /// Returns the position of the current field in the schema.
+    pub(crate) const fn field(&self) -> usize {
+        self.field
     }
 
     /// Returns the bytes that are not in [`Contents::memory`] yet.

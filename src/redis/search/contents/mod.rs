@@ -4,6 +4,7 @@
 //! A removal leaves nothing behind but free slots, which later documents use. They count as
 //! [spare](Contents::spare), and not as memory.
 
+pub(crate) mod codes;
 pub(crate) mod extract;
 pub(crate) mod forward;
 pub(crate) mod full_text;
@@ -12,6 +13,8 @@ pub(crate) mod numbers;
 pub(crate) mod removal;
 pub(crate) mod terms;
 pub(crate) mod vectors;
+
+use std::num::NonZeroU64;
 
 use self::{full_text::FullText, numbers::Numbers, terms::Terms, vectors::Vectors};
 use crate::{
@@ -42,6 +45,8 @@ pub(crate) struct Contents {
 pub(crate) struct Doc {
     pub(crate) forward: Box<[u8]>,
     pub(crate) score: f32,
+    /// See [`extract::Header::digest`].
+    pub(crate) digest: Option<NonZeroU64>,
     /// The weighted number of words.
     pub(crate) length: u32,
     /// The weighted count of its most frequent term.
@@ -107,7 +112,9 @@ impl Contents {
                 Kind::Geo | Kind::Numeric => Structure::Numbers(Numbers::default()),
                 Kind::Tag { .. } => Structure::Tags(Terms::new(seed)),
                 Kind::Text { .. } => Structure::Text,
-                Kind::Vector(vector) => Structure::Vectors(Vectors::new(vector.space)),
+                Kind::Vector(vector) => {
+                    Structure::Vectors(Vectors::new(vector.space, vector.is_hnsw))
+                }
             };
             FieldContents { structure, missing: Postings::default(), sortable: Paged::default() }
         };

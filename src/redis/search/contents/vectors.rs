@@ -2,6 +2,7 @@
 //!
 //! There are no holes: the last vector takes the place of a removed one.
 
+use super::codes::Codes;
 use crate::{
     distance::{Origin, Space, Stored},
     tables::column::Column,
@@ -20,6 +21,8 @@ pub(crate) struct Vectors {
     /// The positions of each document's vectors, counted from 1.
     pub(super) positions: Column,
     len: usize,
+    /// For approximate searches, in the order of the vectors.
+    pub(crate) codes: Option<Codes>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -38,7 +41,7 @@ struct Owner {
 }
 
 impl Vectors {
-    pub(crate) fn new(space: Space) -> Self {
+    pub(crate) fn new(space: Space, is_approximate: bool) -> Self {
         let page_bits = (PAGE_SIZE / (space.size() + size_of::<Owner>())).max(1).ilog2();
         Self {
             space,
@@ -47,11 +50,23 @@ impl Vectors {
             pages: Vec::new(),
             positions: Column::default(),
             len: 0,
+            codes: Codes::new(space).filter(|_| is_approximate),
         }
     }
 
+    pub(crate) const fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Returns the document of a vector, which is counted from 0.
+    pub(crate) fn doc(&self, at: usize) -> u32 {
+        let (page, at) = self.locate(at as u64 + 1);
+        self.pages[page].owners[at].doc
+    }
+
     pub(crate) fn memory(&self) -> usize {
-        self.len * (self.space.size() + size_of::<Owner>()) + self.positions.lists_size()
+        let codes = self.codes.as_ref().map_or(0, Codes::memory);
+        self.len * (self.space.size() + size_of::<Owner>()) + self.positions.lists_size() + codes
     }
 
     pub(crate) fn push(&mut self, doc: u32, blob: &[u8]) {
@@ -68,11 +83,14 @@ impl Vectors {
                 owners: Vec::new(),
             });
         }
-        let page = &mut self.pages[page];
+        let (page, vector) = (&mut self.pages[page], Origin::new(self.space, &upper, &lower));
+        if let Some(codes) = &mut self.codes {
+            codes.push(&vector);
+        }
         page.owners.push(Owner {
             doc,
             ordinal: self.positions.get(doc).len() as u32,
-            square: Origin::new(self.space, &upper, &lower).square,
+            square: vector.square,
         });
         page.upper.extend_from_slice(&upper);
         page.lower.extend_from_slice(&lower);
@@ -84,6 +102,9 @@ impl Vectors {
     /// Removes the last vector of a document. Returns false if it has none.
     pub(crate) fn pop(&mut self, doc: u32) -> bool {
         let Some(position) = self.positions.pop(doc) else { return false };
+        if let Some(codes) = &mut self.codes {
+            codes.swap_remove(position as usize - 1);
+        }
         let is_last = position == self.len as u64;
         let (last, at) = self.locate(self.len as u64);
         let page = &mut self.pages[last];
@@ -116,25 +137,39 @@ impl Vectors {
         limit: f64,
         scratch: &mut Vec<f32>,
     ) -> Option<f64> {
-        let ahead = self.positions.get(ahead).first().map_or(&[][..], |at| self.stored(*at).upper);
-        let vectors = self.positions.get(doc).iter().map(|position| self.stored(*position));
-        let near = vectors.filter(|vector| !origin.is_beyond(*vector, limit, ahead));
-        let nearest = near.map(|vector| origin.distance(vector, scratch)).reduce(f64::min)?;
-        let nearest = if nearest.is_nan() { f64::INFINITY } else { nearest };
-        (nearest <= limit).then_some(nearest)
+        let ahead = self.positions.get(ahead).first().map_or(&[][..], |at| self.upper(*at));
+        let mut nearest = None;
+        for position in self.positions.get(doc) {
+            let vector = self.stored(*position);
+            if !origin.is_beyond(vector, limit, ahead) {
+                nearest =
+                    Some(origin.distance(vector, scratch).min(nearest.unwrap_or(f64::INFINITY)));
+            }
+        }
+        nearest.filter(|nearest| *nearest <= limit)
     }
 
     /// Frees the last page, and returns whether any is left. The vectors are unusable afterwards.
     pub(crate) fn free_some(&mut self) -> bool {
         self.pages.pop();
+        if let Some(codes) = &mut self.codes {
+            codes.free_from(self.pages.len() << self.page_bits);
+        }
         !self.pages.is_empty()
     }
 
+    #[inline(always)]
+    fn upper(&self, position: u64) -> &[u8] {
+        let (page, at) = self.locate(position);
+        &self.pages[page].upper[at * self.upper_size..][..self.upper_size]
+    }
+
+    #[inline(always)]
     fn stored(&self, position: u64) -> Stored<'_> {
         let (page, at) = self.locate(position);
         let (page, lower_size) = (&self.pages[page], self.space.size() - self.upper_size);
         Stored {
-            upper: &page.upper[at * self.upper_size..][..self.upper_size],
+            upper: self.upper(position),
             lower: &page.lower[at * lower_size..][..lower_size],
             square: page.owners[at].square,
         }

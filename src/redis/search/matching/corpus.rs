@@ -1,7 +1,8 @@
 //! The documents that exist for a query: those that its user may read.
 //!
-//! Invariant: the reply is the one that an index of only these documents would give. So planning and scoring take
-//! every count from here. Even an estimate matters, because it orders the operands, and their order changes scores.
+//! Invariant: the reply is the one that an index of only these documents would give, except that KNN is always
+//! exact. So planning and scoring take every count from here. Even an estimate matters, because it orders the operands,
+//! and their order changes scores.
 
 use crate::{
     contents::{Contents, numbers::Numbers},

@@ -19,7 +19,7 @@ use crate::{
 use base::meter::Meter;
 
 /// How many documents ahead a scan prefetches vectors, and forward indexes.
-const VECTORS_AHEAD: usize = 2;
+const VECTORS_AHEAD: usize = 4;
 const FORWARDS_AHEAD: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ impl Match {
 }
 
 /// The documents to which an evaluation is limited. `None` stands for all.
-type Within<'a> = Option<&'a [Match]>;
+pub(crate) type Within<'a> = Option<&'a [Match]>;
 
 pub(crate) struct Evaluator<'a> {
     pub(crate) contents: &'a Contents,
@@ -198,7 +198,7 @@ impl Evaluator<'_> {
         let forwards: Vec<&[u8]> =
             matches.iter().map(|one| &*self.contents.docs.value(one.doc).forward).collect();
         let phrase = Phrase::of(plans, proximity);
-        let (mut near, mut positions) = (Vec::new(), Positions::default());
+        let (mut near, mut positions) = (Vec::new(), Positions::new(plans, self.meter)?);
         for (at, one) in matches.iter().enumerate() {
             if let Some(ahead) = forwards.get(at + FORWARDS_AHEAD) {
                 prefetch_index(ahead, 0);
@@ -207,7 +207,7 @@ impl Evaluator<'_> {
                 self.meter.spend(1 + forwards[at].len() / 8)?;
                 phrase.is_in(forwards[at])
             } else {
-                positions.read(plans, forwards[at], self.meter)?;
+                positions.read(forwards[at], self.meter)?;
                 positions.are_near(proximity, self.meter)?
             };
             if is_near {
@@ -222,7 +222,7 @@ impl Evaluator<'_> {
         for (at, plan) in plans.iter().enumerate() {
             matches.extend(self.operand(plan, within)?);
             if at + 1 == plans.len() || matches.len() > 2 * self.corpus.docs {
-                merge(&mut matches, &|kept, other| match self.scoring.scorer {
+                merge(&mut matches, |kept, other| match self.scoring.scorer {
                     Scorer::DisMax => kept.sum = kept.sum.max(other.sum),
                     _ => kept.add(other),
                 });
@@ -244,7 +244,7 @@ impl Evaluator<'_> {
             self.read_list(list, count, terms, within, &mut matches);
             self.meter.spend(list.len())?;
             if at > 0 && (at + 1 == lists.len() || matches.len() > 2 * self.corpus.docs) {
-                merge(&mut matches, &|_, _| {});
+                merge(&mut matches, |_, _| {});
             }
         }
         Ok(matches)
@@ -330,8 +330,20 @@ pub(crate) fn sorted_set(mut docs: Vec<u32>) -> Vec<u32> {
     docs
 }
 
-/// Merges concatenated lists. The sort is stable, so the matches of a document are combined in the order of the lists.
-fn merge(matches: &mut Vec<Match>, combine: &dyn Fn(&mut Match, Match)) {
+/// Merges concatenated lists. The matches of a document are combined in the order of the lists. If they are dense, an
+/// array does that in linear time.
+fn merge(matches: &mut Vec<Match>, combine: impl Fn(&mut Match, Match)) {
+    let end = matches.iter().map(|one| one.doc as usize + 1).max().unwrap_or(0);
+    if end <= matches.len() {
+        let mut by_doc = vec![Match { operands: 0, ..Match::new(0, 0.0) }; end];
+        for one in matches.drain(..) {
+            match &mut by_doc[one.doc as usize] {
+                unused @ Match { operands: 0, .. } => *unused = one,
+                kept => combine(kept, one),
+            }
+        }
+        return matches.extend(by_doc.into_iter().filter(|one| one.operands > 0));
+    }
     matches.sort_by_key(|one| one.doc);
     matches.dedup_by(|later, kept| {
         if later.doc == kept.doc {

@@ -6,12 +6,14 @@ pub(crate) mod scorer;
 
 mod corpus;
 mod evaluate;
+mod nearest;
 mod plan;
 mod positions;
 
 use self::{
     corpus::Corpus,
-    evaluate::{Evaluator, Match, sorted_set},
+    evaluate::{Evaluator, Match, Within, sorted_set},
+    nearest::Nearest,
     plan::{Operation, Plan, Planner},
     positions::Positions,
     scorer::{Scorer, Scoring},
@@ -22,8 +24,8 @@ use crate::{
     document::Keyspace,
     error::{Result, ResultLimit},
     field::Flag,
-    query::tree::{Node, Options, Query, VectorClause},
-    rank::{Best, Rank},
+    query::tree::{Node, Options, Query},
+    rank::Rank,
 };
 use base::meter::Meter;
 
@@ -51,7 +53,8 @@ pub(crate) struct Found<'a> {
     matches: Vec<Match>,
     /// With KNN, the distance of each match.
     distances: Vec<f64>,
-    positions: Positions,
+    /// Made when the first score needs it.
+    positions: Option<Positions>,
 }
 
 impl<'a> Found<'a> {
@@ -84,36 +87,17 @@ impl<'a> Found<'a> {
             within = Some(evaluator.evaluate(&planner.plan(filter)?, within.as_deref())?);
         }
         let plan = planner.plan(&query.root)?;
-        let mut matches = match (&query.root, &query.nearest) {
-            (Node::All, Some(_)) => {
-                meter.check_size(
-                    within.as_ref().map_or_else(|| contents.docs.len(), Vec::len)
-                        * size_of::<Match>(),
-                )?;
-                evaluator.all(within.as_deref())
-            }
-            _ => evaluator.evaluate(&plan, within.as_deref())?,
+        let matching = |within: Within<'_>| visible_matches(context, &evaluator, &plan, within);
+        let (matches, distances) = if let Some((count, clause)) = &query.nearest
+            && let Structure::Vectors(vectors) = &contents.fields[clause.field].structure
+        {
+            let (evaluator, matching, estimate) = (&evaluator, &matching, plan.estimate);
+            let nearest = Nearest { evaluator, vectors, clause, count: *count, matching, estimate };
+            nearest.find(within.as_deref())?.into_iter().unzip()
+        } else {
+            (matching(within.as_deref())?, Vec::new())
         };
-        meter.allocate_each(matches.capacity(), size_of::<Match>())?;
-        if keyspace.is_restricted() {
-            matches.retain(|one| keyspace.is_visible(contents.docs.name(one.doc)));
-        }
-        if !corpus.is_whole_index() {
-            // Hidden documents affect the numbers of the others, and the first match that fails decides the error.
-            matches.sort_unstable_by_key(|one| contents.docs.name(one.doc));
-        }
-        let mut found = Self {
-            context,
-            plan,
-            scorer,
-            matches,
-            distances: Vec::new(),
-            positions: Positions::default(),
-        };
-        if let Some((count, clause)) = &query.nearest {
-            found.keep_nearest(&evaluator, *count, clause)?;
-        }
-        Ok(found)
+        Ok(Self { context, plan, scorer, matches, distances, positions: None })
     }
 
     pub(crate) const fn len(&self) -> usize {
@@ -156,37 +140,43 @@ impl<'a> Found<'a> {
             && self.scorer.uses_distance()
         {
             let forward = &self.context.contents.docs.value(one.doc).forward;
-            self.positions.read(plans, forward, self.context.meter)?;
-            distance = match self.positions.distance() {
+            let positions = match &mut self.positions {
+                Some(positions) => positions,
+                none => none.insert(Positions::new(plans, self.context.meter)?),
+            };
+            positions.read(forward, self.context.meter)?;
+            distance = match positions.distance() {
                 0 => u64::from(one.operands - 1),
                 measured => measured,
             };
         }
         Ok(self.score_max(at) / distance as f64)
     }
+}
 
-    fn keep_nearest(
-        &mut self,
-        evaluator: &Evaluator<'_>,
-        count: usize,
-        clause: &VectorClause,
-    ) -> Result<()> {
-        let contents = self.context.contents;
-        self.context
-            .meter
-            .check_size(Best::memory(count, self.len()) + 2 * size_of_val(&self.matches[..]))?;
-        let (mut best, mut seen) = (Best::new(count, false), Vec::new());
-        if let Structure::Vectors(vectors) = &contents.fields[clause.field].structure
-            && count > 0
-        {
-            evaluator.scan(vectors, clause, &self.matches, &mut |one, distance| {
-                best.offer(Rank::new(seen.len(), contents.docs.name(one.doc), distance));
-                seen.push(one);
-                best.threshold().map_or(f64::INFINITY, |worst| worst.distance)
-            })?;
+/// Evaluates the query without its KNN clause.
+fn visible_matches(
+    context: &Context<'_>,
+    evaluator: &Evaluator<'_>,
+    plan: &Plan<'_>,
+    within: Within<'_>,
+) -> Result<Vec<Match>> {
+    let Context { contents, keyspace, meter, query, .. } = context;
+    let mut matches = match (&query.root, &query.nearest) {
+        (Node::All, Some(_)) => {
+            let len = within.map_or_else(|| contents.docs.len(), <[Match]>::len);
+            meter.check_size(len * size_of::<Match>())?;
+            evaluator.all(within)
         }
-        (self.matches, self.distances) =
-            best.finish().iter().map(|rank| (seen[rank.at], rank.distance)).unzip();
-        Ok(())
+        _ => evaluator.evaluate(plan, within)?,
+    };
+    meter.allocate_each(matches.capacity(), size_of::<Match>())?;
+    if keyspace.is_restricted() {
+        matches.retain(|one| keyspace.is_visible(contents.docs.name(one.doc)));
     }
+    if !evaluator.corpus.is_whole_index() {
+        // Hidden documents affect the numbers of the others, and the first match that fails decides the error.
+        matches.sort_unstable_by_key(|one| contents.docs.name(one.doc));
+    }
+    Ok(matches)
 }

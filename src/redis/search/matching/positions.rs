@@ -3,44 +3,65 @@
 //! The positions come from the forward index. Operands without a position, such as ranges, are left out.
 
 use super::plan::{Operation, Plan};
-use crate::{
-    contents::forward::{self, Token},
-    error::Result,
-    query::tree::Proximity,
-};
+use crate::{contents::forward, error::Result, query::tree::Proximity};
 use base::meter::Meter;
 
-/// Buffers for the positions of words, which are reused from one document to the next.
-#[derive(Debug, Default)]
+/// Finds the operands of one operator in one document after another.
+#[derive(Debug)]
 pub(crate) struct Positions {
-    tokens: Vec<Token>,
+    /// The terms of all operands, ordered by their ids.
+    terms: Vec<Term>,
+    /// The operands that the document has, each with a position.
+    found: Vec<(u32, u32)>,
     /// The sorted positions of each operand that has any. Only the first `len` lists are in use.
     lists: Vec<Vec<u32>>,
     len: usize,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Term {
+    id: u32,
+    operand: u32,
+    fields: u128,
+}
+
 impl Positions {
-    /// Finds the operands in a document.
-    pub(crate) fn read(
-        &mut self,
-        operands: &[Plan<'_>],
-        forward: &[u8],
-        meter: &Meter,
-    ) -> Result<()> {
-        self.tokens.clear();
-        if forward.len() > self.tokens.capacity() {
-            // A token takes at least a byte of the forward index.
-            meter.check_size(forward.len() * size_of::<Token>())?;
+    pub(crate) fn new(operands: &[Plan<'_>], meter: &Meter) -> Result<Self> {
+        let mut terms = Vec::new();
+        for (operand, plan) in (0..).zip(operands) {
+            collect(plan, operand, &mut terms, meter)?;
         }
-        self.tokens.extend(forward::tokens(forward));
-        self.lists.resize_with(operands.len(), Vec::new);
+        terms.sort_unstable_by_key(|term| term.id);
+        Ok(Self { terms, found: Vec::new(), lists: Vec::new(), len: 0 })
+    }
+
+    /// Finds the operands in a document.
+    pub(crate) fn read(&mut self, forward: &[u8], meter: &Meter) -> Result<()> {
+        self.found.clear();
+        meter.spend(1 + forward.len() / 4)?;
+        for token in forward::tokens(forward) {
+            let first = self.terms.partition_point(|term| term.id < token.term);
+            for term in self.terms[first..].iter().take_while(|term| term.id == token.term) {
+                meter.spend(1)?;
+                if term.fields >> token.field & 1 == 0 {
+                    continue;
+                }
+                if self.found.len() == self.found.capacity() {
+                    // This list doubles, as do those that are made of it. All are kept for the next document.
+                    meter.allocate_each(self.found.len(), 2 * size_of::<(u32, u32)>())?;
+                }
+                self.found.push((term.operand, token.position));
+            }
+        }
+        self.found.sort_unstable();
         self.len = 0;
-        for operand in operands {
-            let list = &mut self.lists[self.len];
-            list.clear();
-            collect(operand, &self.tokens, list, meter)?;
-            list.sort_unstable();
-            self.len += usize::from(!list.is_empty());
+        for of_operand in self.found.chunk_by(|a, b| a.0 == b.0) {
+            if self.len == self.lists.len() {
+                self.lists.push(Vec::new());
+            }
+            self.lists[self.len].clear();
+            self.lists[self.len].extend(of_operand.iter().map(|(_, position)| position));
+            self.len += 1;
         }
         Ok(())
     }
@@ -129,27 +150,18 @@ fn first_from(list: &[u32], position: u32) -> Option<u32> {
     list.get(list.partition_point(|other| *other < position)).copied()
 }
 
-/// Appends the positions of the terms of a plan.
-fn collect(plan: &Plan<'_>, tokens: &[Token], out: &mut Vec<u32>, meter: &Meter) -> Result<()> {
+/// Appends the terms of a plan, which is a part of `operand`.
+fn collect(plan: &Plan<'_>, operand: u32, out: &mut Vec<Term>, meter: &Meter) -> Result<()> {
     match &plan.operation {
         Operation::And(plans, _) | Operation::Or(plans) => {
-            plans.iter().try_for_each(|plan| collect(plan, tokens, out, meter))
+            plans.iter().try_for_each(|plan| collect(plan, operand, out, meter))
         }
         Operation::Lists(_, Some(terms)) => {
-            for token in tokens {
-                if terms.ids.binary_search(&token.term).is_ok()
-                    && terms.fields >> token.field & 1 == 1
-                {
-                    if out.len() == out.capacity() {
-                        // The list doubles, and is kept for the next document.
-                        meter.allocate_each(out.len(), size_of::<u32>())?;
-                    }
-                    out.push(token.position);
-                }
-            }
-            Ok(meter.spend(1 + tokens.len() / 4)?)
+            meter.allocate_each(terms.ids.len(), 2 * size_of::<Term>())?;
+            out.extend(terms.ids.iter().map(|id| Term { id: *id, operand, fields: terms.fields }));
+            Ok(meter.spend(1 + terms.ids.len())?)
         }
-        Operation::Optional(plan) => collect(plan, tokens, out, meter),
+        Operation::Optional(plan) => collect(plan, operand, out, meter),
         Operation::All
         | Operation::Lists(_, None)
         | Operation::Not(_)

@@ -23,14 +23,23 @@ use crate::{
 
 const FUZZY_DISTANCE_MAX: usize = 3;
 
+/// Without DIALECT, a query is of dialect 1 unless only dialect 2 can parse it.
 pub(crate) fn parse(definition: &Definition, options: &Options<'_>) -> Result<Query> {
+    match parse_as(definition, options, options.dialect <= Some(1)) {
+        Err(first) if options.dialect.is_none() => parse_as(definition, options, false)
+            .map_err(|second| if options.parameters.is_empty() { first } else { second }),
+        parsed => parsed,
+    }
+}
+
+fn parse_as(definition: &Definition, options: &Options<'_>, is_dialect_1: bool) -> Result<Query> {
     let allowed = match options.in_fields {
         Some(names) if !names.is_empty() => {
             definition.text_mask(&|field| names.iter().any(|name| *name == *field.name))
         }
         _ => u128::MAX,
     };
-    let scanner = Scanner::new(options)?;
+    let scanner = Scanner::new(options, is_dialect_1)?;
     let mut parser =
         Parser { scanner, definition, options, allowed, scope: None, depth: 0, ranges: Vec::new() };
     let root = if parser.scanner.peek().is_some() { parser.expression()? } else { Node::Nothing };

@@ -33,6 +33,7 @@ impl Literal<'_> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scanner<'a> {
     options: &'a Options<'a>,
+    is_dialect_1: bool,
     pub(super) rest: &'a [u8],
     last_word: &'a [u8],
     /// The size of the query, and of the parameters that it has used so far.
@@ -40,13 +41,19 @@ pub(super) struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    pub(super) fn new(options: &'a Options<'a>) -> Result<Self> {
+    pub(super) fn new(options: &'a Options<'a>, is_dialect_1: bool) -> Result<Self> {
         at_most(options.text.len(), QUERY_SIZE_MAX, "bytes in a query")?;
-        Ok(Self { options, rest: options.text, last_word: b"", size: options.text.len() })
+        Ok(Self {
+            options,
+            is_dialect_1,
+            rest: options.text,
+            last_word: b"",
+            size: options.text.len(),
+        })
     }
 
     pub(super) const fn is_dialect_1(&self) -> bool {
-        self.options.dialect == 1
+        self.is_dialect_1
     }
 
     pub(super) fn error(&self) -> Error {

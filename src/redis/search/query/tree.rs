@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use base::proto::Args;
+use base::{proto::Args, time::Millis};
 
 use crate::{
     distance::Origin,
@@ -16,7 +16,10 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct Options<'a> {
     pub(crate) text: &'a [u8],
-    pub(crate) dialect: usize,
+    /// `None` if the request names none.
+    pub(crate) dialect: Option<usize>,
+    /// 0 for none.
+    pub(crate) timeout: Millis,
     pub(crate) parameters: BTreeMap<&'a [u8], &'a [u8]>,
     pub(crate) language: Option<Language>,
     pub(crate) is_verbatim: bool,
@@ -26,6 +29,13 @@ pub(crate) struct Options<'a> {
     pub(crate) in_keys: Option<Args<'a>>,
     /// The arguments of each FILTER and GEOFILTER of FT.SEARCH.
     pub(crate) filters: Vec<Args<'a>>,
+}
+
+impl Options<'_> {
+    /// Whether a property of a JSON document is returned as the array of all its values.
+    pub(crate) fn returns_arrays(&self) -> bool {
+        self.dialect >= Some(3)
+    }
 }
 
 #[derive(Debug)]
@@ -55,6 +65,8 @@ pub(crate) struct VectorClause {
     pub(crate) radius: f64,
     pub(crate) name: Option<Name>,
     pub(crate) is_hnsw: bool,
+    /// An approximate search measures the distances of at least this many matches.
+    pub(crate) ef_runtime: usize,
 }
 
 /// How near each other the terms of an intersection must be.

@@ -1,6 +1,6 @@
 //! Parses the clauses KNN and VECTOR_RANGE.
 //!
-//! The search is exact. So the attributes that trade accuracy for speed are checked, and have no effect.
+//! Of the attributes that trade accuracy for speed, only EF_RUNTIME has an effect. The others are only checked.
 
 use super::{scanner::Scanner, tree::VectorClause};
 use crate::{
@@ -63,8 +63,10 @@ pub(super) fn set_attribute(
             clause.name = Some(unescape(value).into());
             true
         }
-        ("BATCH_SIZE", true, _) | ("EF_RUNTIME", true, true) => {
-            parse_count(value).is_some_and(|count| count > 0)
+        ("BATCH_SIZE", true, _) => parse_count(value).is_some_and(|count| count > 0),
+        ("EF_RUNTIME", true, true) => {
+            clause.ef_runtime = parse_count(value).unwrap_or(0);
+            clause.ef_runtime > 0
         }
         ("EPSILON", false, true) | ("SHARD_K_RATIO", true, _) => {
             parse_number(value).is_some_and(|number| number > 0.0)
@@ -103,5 +105,6 @@ fn clause(
         if vector.space.element == Element::Float64 { radius } else { f64::from(radius as f32) };
     let (upper, lower) = vector.space.split(blob);
     let origin = Origin::new(vector.space, &upper, &lower);
-    Ok(VectorClause { field, origin, radius, name: None, is_hnsw: vector.is_hnsw })
+    let ef_runtime = vector.tuning.get("EF_RUNTIME").map_or(0, |count| *count as usize);
+    Ok(VectorClause { field, origin, radius, name: None, is_hnsw: vector.is_hnsw, ef_runtime })
 }

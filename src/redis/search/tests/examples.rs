@@ -41,7 +41,7 @@ fn text_and_tags() {
         FT.SEARCH i `-lord users*` NOCONTENT DIALECT 2 -> [1 b]
         FT.SEARCH i * INKEYS 3 c c z NOCONTENT -> [1 c]
         FT.SEARCH i @t:{a-b} -> ERR Syntax error at offset 5 near a
-        FT.SEARCH i *=>[KNN] -> ERR Syntax error at offset 1 near =>; KNN needs DIALECT 2
+        FT.SEARCH i *=>[KNN] DIALECT 1 -> ERR Syntax error at offset 1 near =>; KNN needs DIALECT 2
         "#,
     );
 }
@@ -265,5 +265,91 @@ fn info_has_the_statistics_that_clients_read_by_position() {
         "index_total 1]",
     ] {
         assert!(info.contains(part), "{info}");
+    }
+}
+
+#[test]
+fn a_query_without_a_dialect_may_be_of_dialect_2() {
+    check(
+        "FT.CREATE i SCHEMA t TAG v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2
+        HSET a t x v f32:1,0
+        HSET b t y v f32:0,1
+        FT.SEARCH i `@t:{x|y} =>[KNN 1 @v $v]` NOCONTENT PARAMS 2 v f32:0,2 -> [1 b]
+        FT.AGGREGATE i @t:{$t} LOAD 1 t PARAMS 2 t x -> [1 [t x]]
+        FT.SEARCH i `*=>[KNN 1 @v $w]` PARAMS 2 v f32:0,2 -> ERR No such parameter `w`",
+    );
+}
+
+#[test]
+fn steps_keep_all_values_in_dialect_3() {
+    let mut server = check(
+        r#"FT.CREATE i ON JSON SCHEMA $.n[*] AS n NUMERIC $t AS t TAG
+        JSON.SET a $ {"n":[10,2],"t":"x"}
+        JSON.SET b $ {"n":[9],"t":"x"}"#,
+    );
+    for shards in [1, 2] {
+        server.shards = shards;
+        for (steps, expected) in [
+            ("SORTBY 1 @n", "[2 [n [9]] [n [10,2]]]"),
+            ("FILTER @n>9 APPLY @n+1 AS m", "[1 [n [10,2] m 11]]"),
+            ("FILTER @n>9 APPLY @n+1 AS n", "[1 [n 11]]"),
+            ("GROUPBY 1 @n APPLY @n*2 AS m", "[2 [n [9] m 18] [n [10,2] m 20]]"),
+            ("GROUPBY 0 REDUCE TOLIST 1 @n AS l REDUCE SUM 1 @n AS s", "[1 [l [[10,2] [9]] s 19]]"),
+            ("GROUPBY 0 REDUCE FIRST_VALUE 1 @n AS f APPLY @f*2 AS m", "[1 [f [10,2] m 20]]"),
+        ] {
+            let request = format!("FT.AGGREGATE i @t:{{x}} LOAD 1 @n {steps} DIALECT 3");
+            assert_eq!(server.call(&words(request)), expected, "{steps}");
+        }
+    }
+}
+
+#[test]
+fn returned_numbers_keep_their_digits() {
+    let (a, b, c) = ("1663073253725000092", "1663073253725000093", "1798822800.123456");
+    let hashes = format!("FT.CREATE i SCHEMA n NUMERIC\nHSET a n {a}\nHSET b n {b}\nHSET c n {c}");
+    let documents = format!(
+        "FT.CREATE i ON JSON SCHEMA $ AS n NUMERIC\nJSON.SET a $ {a}\nJSON.SET b $ {b}\nJSON.SET c $ {c}"
+    );
+    for start in [hashes, documents] {
+        check(&format!(
+            "{start}
+            FT.SEARCH i * RETURN 1 n SORTBY n -> [3 c [n {c}] a [n {a}] b [n {b}]]
+            FT.AGGREGATE i * LOAD 1 n SORTBY 1 @n -> [3 [n {c}] [n {a}] [n {b}]]
+            FT.AGGREGATE i * LOAD 1 n GROUPBY 1 @n -> [3 [n {c}] [n {a}] [n {b}]]"
+        ));
+    }
+}
+
+#[test]
+fn failures_are_counted_by_field() {
+    let mut server = check("FT.CREATE i SCHEMA m NUMERIC n NUMERIC\nHSET a n x\nHSET b m 1 n y");
+    let errors = |count, reason, key| {
+        format!(
+            "[indexing failures {count} last indexing error {reason} last indexing error key {key}]"
+        )
+    };
+    let expected = format!(
+        "field statistics [[identifier m attribute m Index Errors {}] [identifier n attribute n Index Errors {}]]]",
+        errors(0, "N/A", "N/A"),
+        errors(2, "Invalid numeric value", "a")
+    );
+    for shards in [1, 2] {
+        server.shards = shards;
+        let info = server.call(&words("FT.INFO i"));
+        assert!(info.ends_with(&expected), "{info}");
+    }
+}
+
+#[test]
+fn a_timeout_ends_a_search_but_not_its_request() {
+    let mut server = check("FT.CREATE i SCHEMA x TEXT");
+    (0..2000).for_each(|id| _ = server.call(&words(format!("HSET d{id} x a{id}"))));
+    let query = vec!["-b"; 1000].join("|");
+    for command in ["FT.SEARCH", "FT.AGGREGATE"] {
+        let mut ask = |timeout| {
+            server
+                .call(&words(format!("{command} i {query} LIMIT 0 0 DIALECT 2 TIMEOUT {timeout}")))
+        };
+        assert_eq!([ask(1), ask(0)], ["ERR Timeout limit was reached", "[2000]"]);
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of search through its public interface, without a node.
 
+mod approximate;
 mod differential;
 mod examples;
 mod fuzzing;

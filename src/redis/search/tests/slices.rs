@@ -119,3 +119,30 @@ fn a_definition_has_few_regular_expressions() {
         crate::server::workspace(&words(format!("FT.ALTER i SCHEMA ADD {}", fields(256..257))));
     assert!(create(256).unwrap().index.definition().alter(alter.pushed()).is_err());
 }
+
+#[test]
+fn a_document_is_indexed_again_only_if_what_the_index_takes_has_changed() {
+    let create = "FT.CREATE i ON JSON SCORE_FIELD $.score LANGUAGE_FIELD $.language FILTER !@gone \
+        SCHEMA $.text AS text TEXT $.a AS a TAG INDEXMISSING $.b AS b TAG $.gone AS gone NUMERIC";
+    let (mut index, text) = (Server::new(&words(create)).unwrap().index, "word ".repeat(10_000));
+    for (due_ms, (rest, is_indexed)) in (1..).zip([
+        (r#""views":1"#, true),
+        (r#""views":2"#, false),
+        (r#""a":[]"#, true),
+        (r#""a":["x","y"]"#, true),
+        (r#""a":["xy"]"#, true),
+        (r#""a":[],"b":"xy""#, true),
+        (r#""a":[],"b":"xy","score":0.5"#, true),
+        (r#""a":[],"b":"xy","score":0.5,"language":"german""#, true),
+        (r#""b":"xy","a":[],"language":"german","score":0.5,"views":3"#, false),
+        (r#""gone":1"#, true),
+    ]) {
+        let json = format!(r#"{{"text":"{text}",{rest}}}"#);
+        let stored = Stored::Json(json::Document::parse(json.as_bytes()).unwrap());
+        let update = Update { key: b"k", document: Some(stored.document()), due_ms: Some(due_ms) };
+        let work = &mut Work::new(usize::MAX, usize::MAX);
+        assert_eq!(index.update(update, work, u64::MAX), Progress::Done);
+        assert_eq!(work.total() > 2000, is_indexed, "{rest}");
+        assert!(index.first_due(due_ms - 1).is_none() && index.first_due(due_ms).is_some());
+    }
+}
