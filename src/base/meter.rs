@@ -43,7 +43,7 @@ pub struct Meter {
     running: Option<&'static Running>,
     time_max: Millis,
     steps_max: u64,
-    size_max: usize,
+    size_max: Cell<usize>,
 
     /// Every use of the meter counts at least one step, so 0 means that there is nothing to reset.
     steps: Cell<u64>,
@@ -66,7 +66,7 @@ impl Meter {
         clock: Option<Clock>,
         running: Option<&'static Running>,
     ) -> Self {
-        let (time_max, size_max) = (limits.time_max, limits.work_size_max);
+        let (time_max, size_max) = (limits.time_max, Cell::new(limits.work_size_max));
         Self { clock, running, time_max, size_max, ..Self::unlimited() }
     }
 
@@ -79,7 +79,7 @@ impl Meter {
             running: None,
             time_max: Millis(u64::MAX),
             steps_max,
-            size_max: usize::MAX,
+            size_max: Cell::new(usize::MAX),
             steps: Cell::new(0),
             unchecked_max: Cell::new(first_check(steps_max)),
             deadline: Cell::new(None),
@@ -93,7 +93,7 @@ impl Meter {
     #[inline]
     #[must_use]
     pub const fn with_size_max(self, size_max: usize) -> Self {
-        Self { size_max, ..self }
+        Self { size_max: Cell::new(size_max), ..self }
     }
 
     #[inline]
@@ -199,6 +199,13 @@ impl Meter {
         deadline
     }
 
+    /// Continues a request after a pause of `nanos`, which count only for [`Meter::with_timeout`]. The request can
+    /// allocate `size_left` more bytes now.
+    pub fn resume(&self, nanos: u64, size_left: usize) {
+        self.deadline.set(self.deadline.get().map(|deadline| deadline.postponed(nanos)));
+        self.size_max.set(self.size.get().saturating_add(size_left));
+    }
+
     /// Runs `work` with a further limit on its time. Returns `None` if that has stopped it. The request can go on then.
     pub fn with_timeout<T>(&self, timeout: Millis, work: impl FnOnce() -> T) -> Option<T> {
         let steps_max = self.steps.get().saturating_add(timeout.0.saturating_mul(STEPS_PER_MS));
@@ -236,14 +243,14 @@ impl Meter {
     #[inline]
     #[must_use]
     pub const fn size_left(&self) -> usize {
-        self.size_max - self.size.get()
+        self.size_max.get() - self.size.get()
     }
 
     /// Returns the error for a request that needs more than [`Meter::size_left`].
     #[inline]
     #[must_use]
     pub const fn too_large(&self) -> Exceeded {
-        Exceeded::Size(self.size_max)
+        Exceeded::Size(self.size_max.get())
     }
 
     /// Counts `size` bytes that the caller is about to allocate, if they fit.
@@ -344,6 +351,19 @@ mod tests {
             assert!(meter.with_timeout(Millis(9), || steps_until_refused(&meter)).is_some());
             assert_eq!(meter.result(), Err(Exceeded::Time(Millis(3))));
         }
+    }
+
+    #[test]
+    fn a_pause_counts_for_a_timeout_but_not_for_the_time_limit() {
+        thread_local!(static NANOS: Cell<u64> = const { Cell::new(0) });
+        let meter = Meter::new(&LIMITS, Some(|| NANOS.get()), None);
+        let pause = || {
+            NANOS.set(NANOS.get() + 9_000_000);
+            meter.resume(9_000_000, 5);
+            meter.check_time()
+        };
+        assert_eq!([meter.allocate(90), meter.check_time(), pause()], [Ok(()); 3]);
+        assert_eq!((meter.size_left(), meter.with_timeout(Millis(1), pause)), (5, None));
     }
 
     #[test]

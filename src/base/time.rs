@@ -163,6 +163,12 @@ impl Deadline {
         Self::after(self.end.map(|(clock, _)| clock), span)
     }
 
+    /// The same deadline, `nanos` later.
+    #[must_use]
+    pub fn postponed(self, nanos: u64) -> Self {
+        Self { end: self.end.map(|(clock, at)| (clock, at.saturating_add(nanos))), ..self }
+    }
+
     #[must_use]
     pub const fn can_pass(self) -> bool {
         self.end.is_some()

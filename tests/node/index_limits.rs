@@ -217,9 +217,28 @@ fn a_scan_for_the_documents_of_an_index_spares_the_same_keys_as_the_index() {
         stage.ask(0, &format!("{others};HSET dlarge n 9;HSET dbad n 1 m x;HSET e n 1;SET dtext 1"));
         stage.run(100);
         let create = "FT.CREATE i PREFIX 1 d FILTER '@n<5' SCHEMA n NUMERIC m NUMERIC";
-        assert!(stage.ask(0, &format!("{create};{wait};FT.DROPINDEX i DD")).ends_with("+OK"));
+        let client = stage.send(0, &format!("{create};{wait};FT.DROPINDEX i DD"));
+        stage.run(1000);
+        assert!(stage.heard(client).ends_with("+OK"));
         assert_eq!(stage.ask(0, "EXISTS dlarge dbad e dtext;DBSIZE"), ":4 :8");
     }
+}
+
+#[test]
+fn writes_during_a_long_search_do_not_make_its_index_fail() {
+    let mut stage = Stage::with(1, 1, Limits { output_pause: 1024, ..Limits::DEFAULT });
+    let documents = String::from_iter((0..2000).map(|number| format!("HSET s{number} t x;")));
+    stage.send(0, &format!("{documents}FT.CREATE i SCHEMA t TAG"));
+    stage.run(2000);
+    let limit = memory(&stage, 0) + 60_000;
+    set_limit(&mut stage, limit);
+    stage.send(0, "FT.AGGREGATE i * LOAD * GROUPBY 0 REDUCE COUNT 0");
+    stage.send(0, &Vec::from_iter((0..100).map(|number| tagged(number, 100))).join(";"));
+    stage.run(2000);
+    assert!(
+        stage.ask(0, COUNT).starts_with(":20")
+            && problems(&mut stage, 0).iter().all(|it| it != "index_failed")
+    );
 }
 
 #[test]

@@ -32,6 +32,7 @@ mod leading;
 mod load;
 mod logged_users;
 mod long_reads;
+mod long_searches;
 mod long_work;
 mod lua;
 mod messages;

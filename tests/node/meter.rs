@@ -94,7 +94,7 @@ fn commands_that_describe_the_server_have_the_limits_too() {
 }
 
 #[test]
-fn script_kill_ends_a_search_and_the_merge_of_its_parts() {
+fn script_kill_ends_a_search_in_a_transaction_and_the_merge_of_parts() {
     let costly = format!("strlen(timefmt(@n,'{}'))", "%255Y".repeat(200));
     for shards in [1, 2] {
         let stage = &mut Stage::balanced(shards, 1);
@@ -105,12 +105,14 @@ fn script_kill_ends_a_search_and_the_merge_of_its_parts() {
         node.set_clock(Some(killing_clock));
         node.set_running(Some(RUNNING.with(|running| *running)));
         // The steps after SORTBY run in the merge.
-        for steps in ["", "SORTBY 1 @n MAX 99 "] {
-            let reply =
-                ask(stage, 0, 0, &format!("FT.AGGREGATE i * {steps}APPLY \"{costly}\" AS x"));
-            assert_eq!(reply, "-ERR Script killed by user with SCRIPT KILL; nothing written");
-            assert!((1..=2).contains(&KILLS.take()), "the search went on after the kill");
-        }
+        let search = format!("FT.AGGREGATE i * SORTBY 1 @n MAX 99 APPLY \"{costly}\" AS x");
+        let reply =
+            ask(stage, 0, 0, &if shards == 1 { format!("MULTI;{search};EXEC") } else { search });
+        assert!(
+            reply.ends_with("-ERR Script killed by user with SCRIPT KILL; nothing written"),
+            "{reply}"
+        );
+        assert!((1..=2).contains(&KILLS.take()), "the search went on after the kill");
         assert_eq!(ask(stage, 0, 0, "FT.SEARCH i * LIMIT 0 0"), "*1\r\n:40");
     }
 }

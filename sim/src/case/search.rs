@@ -5,8 +5,13 @@
 //! sent, so a session can be repeated.
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 pub const BLOOM_KEY: &str = "search:bloom";
+/// The name of the index of embeddings, which is also the prefix of its keys.
+pub const EMBEDDINGS: &str = "search:vector";
+/// The fewest dimensions for which a search is approximate.
+pub const DIMENSIONS: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SearchOp {
@@ -30,6 +35,8 @@ pub enum SearchOp {
     },
     /// Writes only the indexed fields. The document must not be one that is ever written with an expiry.
     Edit(DocumentKey),
+    /// A request for the index of embeddings, which the oracle `vectors` checks.
+    Embedding(EmbeddingOp),
     /// Logs in as a user who may read only [some documents](DocumentKey::is_shared), tries to inspect and change the
     /// index, and queries it. It must be the last request of its pipeline.
     LimitedQuery(Format, Filter, Shape),
@@ -40,6 +47,16 @@ pub enum SearchOp {
         padding: usize,
         expiry: Option<Expiry>,
     },
+}
+
+/// The numbers are those of keys. A vector follows from the revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EmbeddingOp {
+    /// A script that writes a vector, searches the index, and then fails.
+    Abort(u8),
+    Create,
+    Delete(u8),
+    Write(u8),
 }
 
 /// How a document is stored. Each format has one index.
@@ -113,6 +130,7 @@ impl SearchOp {
         match self {
             Self::BloomAdd { .. } => Some(BLOOM_KEY.to_owned()),
             Self::Edit(key) | Self::Write { key, .. } => Some(key.name()),
+            Self::Embedding(EmbeddingOp::Write(number)) => Some(format!("{EMBEDDINGS}{number}")),
             _ => None,
         }
     }
@@ -158,4 +176,11 @@ impl Document {
             vector: [revision * 5 % 13, revision * 7 % 17],
         }
     }
+}
+
+/// Returns the INT8 vector of a revision. It is near one of four centres, so that the codes rule out the other three.
+pub fn embedding(revision: u64) -> [u8; DIMENSIONS] {
+    let [centre, noise] = [revision % 4, 4 + revision].map(|seed| xxh3_64(&seed.to_le_bytes()));
+    let number = |at: usize| 100 * (centre >> at & 1) as i8 - 50 + 20 * (noise >> at & 1) as i8;
+    std::array::from_fn(|at| number(at).cast_unsigned())
 }

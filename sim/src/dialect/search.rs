@@ -6,7 +6,10 @@ use data::command::op::Answer;
 
 use super::{CLOCK_ERROR, IN_DOUBT, SUSPECT};
 use crate::{
-    case::search::{BLOOM_KEY, Document, DocumentKey, Expiry, Filter, Format, SearchOp, Shape},
+    case::search::{
+        BLOOM_KEY, DIMENSIONS, Document, DocumentKey, EMBEDDINGS, EmbeddingOp, Expiry, Filter,
+        Format, SearchOp, Shape, embedding,
+    },
     oracle::search::{Found, Group, Reply},
 };
 
@@ -60,6 +63,7 @@ pub fn commands(op: SearchOp, revision: u64) -> Vec<String> {
             format!("FT.DROPINDEX {}{}", format.index(), if deletes_documents { " DD" } else { "" })
         }
         SearchOp::Edit(key) => write(key, revision, None),
+        SearchOp::Embedding(op) => embedding_command(op, revision),
         SearchOp::LimitedQuery(format, filter, shape) => {
             return vec![
                 format!("ACL SETUSER {LIMITED_USER} on nopass +@search ~{}", DocumentKey::SHARED),
@@ -102,7 +106,9 @@ pub fn reply(op: SearchOp, answers: &[Answer<'_>]) -> Option<Reply> {
 
 fn last_reply(op: SearchOp, answer: &Answer<'_>) -> Option<Reply> {
     Some(match (op, answer) {
-        (SearchOp::Abort(_), Answer::Error(_)) => Reply::Refused,
+        (SearchOp::Abort(_) | SearchOp::Embedding(EmbeddingOp::Abort(_)), Answer::Error(_)) => {
+            Reply::Refused
+        }
         (_, Answer::Error(error)) => failure(op, error)?,
         (SearchOp::BloomExists { .. }, Answer::Integer(count)) => Reply::HasItem(*count == 1),
         (SearchOp::Query(format, _, shape), Answer::List(items)) => {
@@ -115,6 +121,21 @@ fn last_reply(op: SearchOp, answer: &Answer<'_>) -> Option<Reply> {
         (_, Answer::Integer(_) | Answer::Ok) => Reply::Done,
         _ => return None,
     })
+}
+
+fn embedding_command(op: EmbeddingOp, revision: u64) -> String {
+    let write = |number| format!("HSET {EMBEDDINGS}{number} vector {}", hex(&embedding(revision)));
+    match op {
+        EmbeddingOp::Abort(number) => {
+            format!("EVAL {ABORT} 1 {EMBEDDINGS}{number} {EMBEDDINGS} {}", write(number))
+        }
+        EmbeddingOp::Create => format!(
+            "FT.CREATE {EMBEDDINGS} PREFIX 1 {EMBEDDINGS} SCHEMA \
+             vector VECTOR HNSW 6 TYPE INT8 DIM {DIMENSIONS} DISTANCE_METRIC L2"
+        ),
+        EmbeddingOp::Delete(number) => format!("DEL {EMBEDDINGS}{number}"),
+        EmbeddingOp::Write(number) => write(number),
+    }
 }
 
 fn field(format: Format, name: &str) -> String {
@@ -185,6 +206,7 @@ fn failure(op: SearchOp, error: &str) -> Option<Reply> {
         _ if has("no such index") || has("unknown index name") => Reply::NoIndex,
         SearchOp::Alter(_) if has("duplicate field") => Reply::Refused,
         SearchOp::Create(_) if has("index already exists") => Reply::IndexExists,
+        SearchOp::Embedding(_) if has("index already exists") => Reply::Refused,
         SearchOp::Edit(_) if has("must be created at the root") => Reply::Refused,
         _ => return None,
     })

@@ -194,6 +194,7 @@ impl World<'_> {
     }
 
     pub(super) fn create_oversized_index(&mut self) -> Result<(), Failure> {
+        super::vectors::check(self)?;
         super::indexes::create_oversized_index(self)
     }
 

@@ -82,6 +82,7 @@ mod sessions;
 pub mod shards;
 mod stop;
 mod users;
+mod vectors;
 
 /// A workload that is still running this long after its last step counts as hung.
 const HANG_MS: u64 = 60_000;

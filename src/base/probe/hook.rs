@@ -65,6 +65,8 @@ named! {
         HorizonRaised => "horizon_raised",
         /// A write is in doubt.
         InDoubt => "in_doubt",
+        /// A search has paused.
+        SearchPaused => "search_paused",
         /// A follower answered a read under its own lease.
         LeasedRead => "leased_read",
         /// A node adopts a configuration.

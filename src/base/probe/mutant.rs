@@ -420,6 +420,12 @@ named! {
         ChangesAnyIndex => "changes_any_index",
         /// A search is answered from an index that has not taken in all changed keys.
         SearchesLaggingIndex => "searches_lagging_index",
+        /// A paused search reads the documents as they are now, not as they were when it began.
+        SearchReadsLaterDocuments => "search_reads_later_documents",
+        /// A search that a leader has begun goes on after its term.
+        SearchOutlivesTerm => "search_outlives_term",
+        /// The vector that takes the place of a removed one gets the code of that.
+        KeepsRemovedCode => "keeps_removed_code",
         /// An index grows beyond the limit on memory.
         IndexIgnoresLimit => "index_ignores_limit",
         /// A failed index is not built again when there is room for it.

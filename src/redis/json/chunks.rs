@@ -5,7 +5,10 @@
 
 use std::{iter::from_fn, ops::Range};
 
-use crate::editor::{Patch, spliced};
+use crate::{
+    editor::{Patch, spliced},
+    encoding::{HEADER_SIZE_MAX, Header},
+};
 
 /// The usual size of a chunk in bytes. Four chunks fill a leaf of the store.
 const SIZE: usize = 1016;
@@ -13,6 +16,28 @@ const SIZE: usize = 1016;
 const SIZE_MAX: usize = SIZE * 3 / 2;
 /// A chunk that shrinks below this size is joined with the next one.
 const SIZE_MIN: usize = SIZE / 4;
+
+/// The chunks of a document.
+pub trait Chunks {
+    /// Returns the bytes of all chunks.
+    fn size(&self) -> usize;
+    /// Returns the chunk that has the byte at `offset` of the document.
+    fn at(&self, offset: usize) -> Option<Chunk<'_>>;
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Chunk<'a> {
+    /// The number of chunks before it, and their bytes.
+    pub rank: usize,
+    pub start: usize,
+    pub bytes: &'a [u8],
+}
+
+/// Reads a document across its chunks. It remembers the last chunk, so reading on is quick.
+pub(crate) struct Reader<'a> {
+    chunks: &'a dyn Chunks,
+    last: Chunk<'a>,
+}
 
 /// Consecutive chunks, and the bytes that replace them.
 #[derive(Clone, Debug)]
@@ -31,30 +56,95 @@ pub fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Returns the chunks that `patch` changes, in ascending order. The chunks of the document `old` have these `sizes`.
-pub fn rewrites(old: &[u8], sizes: &mut dyn Iterator<Item = usize>, patch: &Patch) -> Vec<Rewrite> {
+/// Returns the chunks that `patch` changes, in ascending order.
+pub fn rewrites(chunks: &dyn Chunks, patch: &Patch) -> Vec<Rewrite> {
     let (mut rewrites, mut splices) = (Vec::new(), &patch.splices[..]);
-    // The current run of chunks starts with the chunk `first`, covers `range`, and has the next `taken` splices.
-    let (mut first, mut range, mut taken, mut growth) = (0, 0..0, 0, 0);
-    for (index, size) in sizes.enumerate() {
-        range.end += size;
-        let is_last = range.end == old.len();
-        while let Some(splice) = splices.get(taken)
-            && (splice.old.start < range.end || is_last)
-        {
-            growth += splice.growth();
-            taken += 1;
-        }
-        if let Some(last) = splices[..taken].last() {
-            let is_small = range.len().saturating_add_signed(growth) < SIZE_MIN;
-            if !is_last && (last.old.end > range.end || is_small) {
-                continue;
+    let (mut reader, size) = (Reader::new(chunks), chunks.size());
+    while let Some(splice) = splices.first()
+        && let Some(first) = chunks.at(splice.old.start.min(size.saturating_sub(1)))
+    {
+        // The run of chunks ends before the chunk `end`, covers `range`, and has the next `taken` splices.
+        let (mut end, mut range, mut taken, mut growth) =
+            (first.rank, first.start..first.start, 0, 0);
+        while let Some(chunk) = chunks.at(range.end) {
+            (end, range.end) = (chunk.rank + 1, range.end + chunk.bytes.len());
+            while let Some(splice) = splices.get(taken)
+                && (splice.old.start < range.end || range.end == size)
+            {
+                growth += splice.growth();
+                taken += 1;
             }
-            let bytes = spliced(old, range.clone(), &splices[..taken]);
-            rewrites.push(Rewrite { chunks: first..index + 1, bytes });
-            splices = &splices[taken..];
+            let is_small = range.len().saturating_add_signed(growth) < SIZE_MIN;
+            if splices[taken - 1].old.end <= range.end && !is_small {
+                break;
+            }
         }
-        (first, range.start, taken, growth) = (index + 1, range.end, 0, 0);
+        let bytes = spliced(range, &splices[..taken], |range, new| reader.copy(range, new));
+        rewrites.push(Rewrite { chunks: first.rank..end, bytes });
+        splices = &splices[taken..];
     }
     rewrites
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(chunks: &'a dyn Chunks) -> Self {
+        Self { chunks, last: Chunk::default() }
+    }
+
+    /// Appends a part of the document to `out`.
+    pub(crate) fn copy(&mut self, mut part: Range<usize>, out: &mut Vec<u8>) {
+        while let bytes @ [_, ..] = self.start_of(part.clone()) {
+            out.extend_from_slice(bytes);
+            part.start += bytes.len();
+        }
+    }
+
+    pub(crate) fn equals(&mut self, mut part: Range<usize>, mut other: &[u8]) -> bool {
+        while part.len() == other.len()
+            && let bytes @ [_, ..] = self.start_of(part.clone())
+            && let Some(rest) = other.strip_prefix(bytes)
+        {
+            (part.start, other) = (part.start + bytes.len(), rest);
+        }
+        part.is_empty() && other.is_empty()
+    }
+
+    /// Reads the header at `offset`. Also returns its own size.
+    #[inline]
+    pub(crate) fn header(&mut self, offset: usize) -> Option<(Header, usize)> {
+        let part = offset..offset + HEADER_SIZE_MAX;
+        Header::read(self.start_of(part.clone())).or_else(|| {
+            let mut joined = Vec::new();
+            self.copy(part, &mut joined);
+            Header::read(&joined)
+        })
+    }
+
+    /// Returns as much of a part as the chunk has in which it starts.
+    #[inline]
+    fn start_of(&mut self, part: Range<usize>) -> &'a [u8] {
+        if !(self.last.start..self.last.start + self.last.bytes.len()).contains(&part.start) {
+            let Some(chunk) = self.chunks.at(part.start) else { return &[] };
+            self.last = chunk;
+        }
+        let rest = &self.last.bytes[part.start - self.last.start..];
+        &rest[..part.len().min(rest.len())]
+    }
+}
+
+impl<T: AsRef<[u8]>> Chunks for Vec<T> {
+    fn size(&self) -> usize {
+        self.iter().map(|chunk| chunk.as_ref().len()).sum()
+    }
+
+    fn at(&self, offset: usize) -> Option<Chunk<'_>> {
+        let mut start = 0;
+        for (rank, bytes) in self.iter().map(T::as_ref).enumerate() {
+            if offset < start + bytes.len() {
+                return Some(Chunk { rank, start, bytes });
+            }
+            start += bytes.len();
+        }
+        None
+    }
 }

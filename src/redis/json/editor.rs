@@ -54,7 +54,7 @@ pub(crate) struct Splice {
 pub struct Patch {
     /// In ascending order, without overlaps.
     pub(crate) splices: Vec<Splice>,
-    growth: isize,
+    pub(crate) growth: isize,
 }
 
 impl<'a> Editor<'a> {
@@ -272,10 +272,10 @@ impl Patch {
     /// Returns the changed document. `old` must be the document that was edited.
     #[must_use]
     pub fn apply(&self, old: &[u8]) -> Vec<u8> {
-        spliced(old, 0..old.len(), &self.splices)
+        spliced(0..old.len(), &self.splices, |range, new| new.extend_from_slice(&old[range]))
     }
 
-    fn push(&mut self, splice: Splice) {
+    pub(crate) fn push(&mut self, splice: Splice) {
         self.growth += splice.growth();
         self.splices.push(splice);
     }
@@ -287,16 +287,21 @@ impl Splice {
     }
 }
 
-/// Returns what a `range` of the document `old` becomes through `splices`, which are all within the range.
-pub(crate) fn spliced(old: &[u8], range: Range<usize>, splices: &[Splice]) -> Vec<u8> {
+/// Returns what a `range` of a document becomes through `splices`, which are all within the range. `copy` appends a
+/// part of the document.
+pub(crate) fn spliced(
+    range: Range<usize>,
+    splices: &[Splice],
+    mut copy: impl FnMut(Range<usize>, &mut Vec<u8>),
+) -> Vec<u8> {
     let size = range.len().saturating_add_signed(splices.iter().map(Splice::growth).sum());
     let (mut new, mut at) = (Vec::with_capacity(size), range.start);
     for splice in splices {
-        new.extend_from_slice(&old[at..splice.old.start]);
+        copy(at..splice.old.start, &mut new);
         new.extend_from_slice(&splice.new);
         at = splice.old.end;
     }
-    new.extend_from_slice(&old[at..range.end]);
+    copy(at..range.end, &mut new);
     new
 }
 

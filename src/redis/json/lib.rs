@@ -9,6 +9,7 @@
 //! | `path` | JSONPath and Redis' legacy paths |
 //! | `editor` | changing values, which yields the byte ranges to replace |
 //! | `chunks` | cutting a document into chunks, and finding those that a change rewrites |
+//! | `excerpt` | copying from the chunks only what some paths need |
 //!
 //! No bytes cause a panic, whether they are text, a path or a stored document.
 
@@ -17,6 +18,7 @@ mod document;
 mod editor;
 mod encoding;
 mod error;
+mod excerpt;
 pub mod limits;
 mod path;
 mod text;
@@ -26,6 +28,7 @@ pub use document::Document;
 pub use editor::{Editor, Patch};
 pub use encoding::encoded_size;
 pub use error::Error;
+pub use excerpt::Excerpt;
 pub use path::Path;
 pub use text::{Format, Writer};
 pub use value::{Array, Encoded, Number, Object, Value};

@@ -15,6 +15,7 @@ use crate::{
     error::{Result, ResultLimit, at_most, fault},
     info::CursorCounts,
     limits::{CURSORS_MAX, CURSORS_SIZE_MAX},
+    pausing::PausingMeter,
     reply::write_rows,
     request::CursorOptions,
     value::{Row, parse_count, size_of_rows},
@@ -87,8 +88,8 @@ impl Cursors {
                 if !words.0.is_empty() {
                     return Err(fault!("Unknown argument `{}`", words.peek(0)));
                 }
-                let rows = cursor.rows.as_slice();
-                let size = size_of_rows(&rows[..options.count.min(rows.len())]);
+                let (rows, meter) = (cursor.rows.as_slice(), &PausingMeter::never(meter));
+                let size = size_of_rows(&rows[..options.count.min(rows.len())], meter);
                 ResultLimit { size_max: usize::MAX, meter }.check(size)?;
                 cursor.options = options;
                 if !cursor.read(id, client.now_ms, reply) {
@@ -115,11 +116,11 @@ impl Cursors {
         }
     }
 
-    /// Writes the first rows, and keeps the others.
+    /// Writes the first rows, and keeps the others. All have `size` bytes.
     pub(crate) fn open(
         &mut self,
         index: &[u8],
-        table: Table,
+        (table, size): (Table, usize),
         mut options: CursorOptions,
         client: Client,
         reply: &mut ReplyWriter<'_>,
@@ -128,7 +129,6 @@ impl Cursors {
         if client.is_remote {
             options.count = usize::MAX;
         }
-        let size = size_of_rows(&table.rows);
         if table.rows.len() > options.count {
             let held: usize = self.open.values().map(|cursor| cursor.size).sum();
             at_most(self.open.len() + 1, CURSORS_MAX, "open cursors")?;
@@ -161,11 +161,11 @@ impl Cursor {
     fn read(&mut self, id: u64, now_ms: u64, reply: &mut ReplyWriter<'_>) -> bool {
         let rows: Vec<Row> = self.rows.by_ref().take(self.options.count).collect();
         // The slots of the rows stay allocated until the cursor closes.
-        self.size -= size_of_rows(&rows) - size_of_val(&rows[..]);
+        self.size -= rows.iter().map(Row::size).sum::<usize>() - size_of_val(&rows[..]);
         self.expiry_ms = now_ms.saturating_add(self.options.idle_ms);
         let has_more = self.rows.len() > 0;
         reply.array(2);
-        write_rows(self.total, &rows, reply);
+        write_rows(self.total, &rows, &PausingMeter::never(&Meter::unlimited()), reply);
         reply.integer(if has_more { id as i64 } else { 0 });
         has_more
     }

@@ -94,6 +94,18 @@ impl Definition {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
+    /// Returns the [`Paths`](crate::Paths) that indexing evaluates. A FILTER needs the whole document, because its
+    /// limit depends on it.
+    pub fn paths(&self) -> Vec<&json::Path> {
+        let special = [&self.language_field, &self.score_field, &self.payload_field];
+        let sources =
+            self.fields.iter().map(|field| &field.source).chain(special.into_iter().flatten());
+        sources
+            .filter(|_| self.filter.is_none())
+            .filter_map(|source| source.path.as_ref())
+            .collect()
+    }
+
     /// Returns an estimate of the bytes that an index with this definition takes without documents.
     #[must_use]
     pub fn memory(&self) -> usize {

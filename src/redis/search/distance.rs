@@ -8,7 +8,7 @@
 
 use std::ops::AddAssign;
 
-use fearless_simd::{Level, dispatch};
+use fearless_simd::{Level, dispatch, f32x16, prelude::*, u8x64, u32x16};
 use prefetch_index::prefetch_index;
 
 const LANES: usize = 16;
@@ -104,10 +104,15 @@ impl Space {
         if self.element != Element::Float32 {
             return (blob.to_vec(), Vec::new());
         }
-        let numbers = blob.as_chunks::<4>().0;
-        let half =
-            |at: usize| numbers.iter().map(|bytes| [bytes[at], bytes[at + 1]]).collect::<Vec<_>>();
-        (half(2).into_flattened(), half(0).into_flattened())
+        let numbers = blob.as_chunks().0.iter().map(|bytes| u32::from_le_bytes(*bytes));
+        let half = |shift: u32| {
+            let mut half = vec![0; blob.len() / 2];
+            for (bytes, number) in half.as_chunks_mut().0.iter_mut().zip(numbers.clone()) {
+                *bytes = ((number >> shift) as u16).to_le_bytes();
+            }
+            half
+        };
+        (half(16), half(0))
     }
 
     /// Converts a vector into `out`. FLOAT64 is not converted, because it is computed in its own precision.
@@ -174,9 +179,9 @@ impl Origin {
     /// Returns the vector with the length 1, unless it is zero or its numbers are extreme.
     pub(crate) fn direction(&self) -> Option<Vec<f32>> {
         let factor = 1.0 / self.length;
-        let singles = self.singles.iter().map(|number| number * factor as f32);
-        let doubles = self.doubles.iter().map(|number| (number * factor) as f32);
-        ORDINARY_SQUARES.contains(&self.square).then(|| singles.chain(doubles).collect())
+        let mut numbers = Vec::from_iter(self.singles.iter().map(|number| number * factor as f32));
+        numbers.extend(self.doubles.iter().map(|number| (number * factor) as f32));
+        ORDINARY_SQUARES.contains(&self.square).then_some(numbers)
     }
 
     pub(crate) fn distance(&self, to: Stored<'_>, scratch: &mut Vec<f32>) -> f64 {
@@ -192,47 +197,82 @@ impl Origin {
         self.finish(total, to.square)
     }
 
-    /// Whether the upper half alone proves that the distance is above `limit`. Meanwhile prefetches `ahead`, the upper
-    /// half of a later vector.
+    /// Whether the upper half of another vector gives a [lower bound](Origin::lower_bound).
+    pub(crate) fn has_lower_bounds(&self) -> bool {
+        self.space.element == Element::Float32 && ORDINARY_SQUARES.contains(&self.square)
+    }
+
+    /// Whether the upper half alone proves that the distance is above `limit`.
     #[inline(always)]
     pub(crate) fn is_beyond(&self, to: Stored<'_>, limit: f64, ahead: &[u8]) -> bool {
-        let is_ordinary =
-            ORDINARY_SQUARES.contains(&self.square) && ORDINARY_SQUARES.contains(&to.square);
-        if self.space.element != Element::Float32 || !is_ordinary || !limit.is_finite() {
-            return false;
+        limit.is_finite()
+            && self.has_lower_bounds()
+            && f64::from(
+                dispatch!(Level::new(), simd => self.lower_bound(simd, to.upper, to.square, ahead)),
+            ) > limit
+    }
+
+    /// Returns a number that the distance is not below, from the upper half of a vector and the square of its length.
+    /// Meanwhile prefetches `ahead`, the upper half of a later vector.
+    #[inline(always)]
+    pub(crate) fn lower_bound<S: Simd>(
+        &self,
+        simd: S,
+        upper: &[u8],
+        square: f64,
+        ahead: &[u8],
+    ) -> f32 {
+        if !ORDINARY_SQUARES.contains(&square) {
+            return f32::NEG_INFINITY;
         }
         // More than the relative rounding errors of this sum and of the exact one together.
         let rounding = (self.space.dimensions / LANES + 8) as f64 * 4.0 * f64::from(f32::EPSILON);
-        let length = to.square.sqrt();
+        let length = square.sqrt();
         let error = length * (TRUNCATION + rounding);
-        // A distance above this stays above the limit when it is rounded.
-        let limit = limit + (limit.abs() + f64::from(f32::MIN_POSITIVE)) * f64::from(f32::EPSILON);
-        if self.space.metric == Metric::L2 {
+        let bound = if self.space.metric == Metric::L2 {
             // The triangle inequality.
-            let rough = self.rough_sum(to.upper, ahead, |a, b| squared(a - b));
-            return squared((rough.sqrt() * (1.0 - rounding) - error).max(0.0)) > limit;
-        }
-        // The Cauchy-Schwarz inequality.
-        let product_max = self.rough_sum(to.upper, ahead, |a, b| a * b) + self.length * error;
-        if self.space.metric == Metric::Cosine {
-            limit < 2.0 && product_max < (1.0 - limit) * self.length * length
+            let rough = self.rough_sum::<S, true>(simd, upper, ahead);
+            squared((rough.sqrt() * (1.0 - rounding) - error).max(0.0))
         } else {
-            1.0 - product_max > limit
-        }
+            // The Cauchy-Schwarz inequality.
+            let product_max = self.rough_sum::<S, false>(simd, upper, ahead) + self.length * error;
+            let is_cosine = self.space.metric == Metric::Cosine;
+            1.0 - if is_cosine { product_max / (self.length * length) } else { product_max }
+        };
+        // The bound stays below the distance when both are rounded.
+        (bound - (bound.abs() + f64::from(f32::MIN_POSITIVE)) * 2.0 * f64::from(f32::EPSILON))
+            as f32
     }
 
-    /// Sums a term over the numbers of this vector and the upper half of another one.
+    /// Sums the squared differences, or else the products, of this vector and the upper half of another one. Each 32
+    /// bits of that give two numbers, by a shift and by a mask.
     #[inline(always)]
-    fn rough_sum(&self, upper: &[u8], ahead: &[u8], term: impl Fn(f32, f32) -> f32) -> f64 {
-        let lanes = dispatch!(Level::new(), _ => sum_lines(&self.lines, upper, ahead, &term));
+    fn rough_sum<S: Simd, const IS_L2: bool>(&self, simd: S, upper: &[u8], ahead: &[u8]) -> f64 {
+        let mut lanes = f32x16::splat(simd, 0.0);
+        for (at, ([even, odd], line)) in self.lines.iter().zip(upper.as_chunks().0).enumerate() {
+            // A burst of prefetches would stall the processor, so there is one for each cache line that is read.
+            prefetch_index(ahead, at * size_of_val(line));
+            let pairs: u32x16<S> = u8x64::load_array_ref(simd, line).bitcast();
+            let (low, high): (f32x16<S>, f32x16<S>) =
+                ((pairs << 16).bitcast(), (pairs & 0xffff_0000).bitcast());
+            let (even, odd) =
+                (f32x16::load_array_ref(simd, even), f32x16::load_array_ref(simd, odd));
+            lanes += if IS_L2 {
+                squared(even - low) + squared(odd - high)
+            } else {
+                even * low + odd * high
+            };
+        }
+        let (low, high) = lanes.split();
+        let (low, high) = (low + high).split();
+        let quarters = (low + high).to_array();
+        let mut sum = f64::from((quarters[0] + quarters[2]) + (quarters[1] + quarters[3]));
         let done = self.lines.len() * LINE;
-        let rest = self.singles[done..].iter().zip(&upper.as_chunks().0[done..]);
-        let quarters: [f32; 4] = std::array::from_fn(|at| {
-            (lanes[at] + lanes[at + 4]) + (lanes[at + 8] + lanes[at + 12])
-        });
-        let of_lines = (quarters[0] + quarters[2]) + (quarters[1] + quarters[3]);
-        let rest = rest.map(|(a, b)| f64::from(term(*a, of_halves(*b, [0; 2]))));
-        rest.fold(of_lines.into(), |sum, term| sum + term)
+        for (a, b) in self.singles[done..].iter().zip(&upper.as_chunks().0[done..]) {
+            let b = of_halves(*b, [0; 2]);
+            sum += f64::from(if IS_L2 { squared(a - b) } else { a * b });
+        }
+        sum
     }
 
     fn finish(&self, total: f64, square: f64) -> f64 {
@@ -246,6 +286,7 @@ impl Origin {
     }
 }
 
+#[inline(always)]
 fn squared<F: Copy + std::ops::Mul<Output = F>>(number: F) -> F {
     number * number
 }
@@ -269,27 +310,6 @@ where
     for (a, b) in a.iter().zip(b) {
         for lane in 0..LANES {
             lanes[lane] += term(a[lane], b[lane]);
-        }
-    }
-    lanes
-}
-
-/// Like [`sum_lanes`], for an upper half. Each 32 bits of it give two numbers, by a shift and by a mask. A burst of
-/// prefetches would stall the processor, so there is one for each cache line that is read.
-#[inline(always)]
-fn sum_lines(
-    lines: &[[[f32; LANES]; 2]],
-    upper: &[u8],
-    ahead: &[u8],
-    term: impl Fn(f32, f32) -> f32,
-) -> [f32; LANES] {
-    let (mut lanes, pairs) = ([0.0; LANES], upper.as_chunks().0.as_chunks::<LANES>().0);
-    for (at, ([even, odd], pairs)) in lines.iter().zip(pairs).enumerate() {
-        prefetch_index(ahead, at * size_of_val(pairs));
-        for lane in 0..LANES {
-            let pair = u32::from_le_bytes(pairs[lane]);
-            lanes[lane] += term(even[lane], f32::from_bits(pair << 16))
-                + term(odd[lane], f32::from_bits(pair & 0xffff_0000));
         }
     }
     lanes

@@ -6,6 +6,7 @@ use std::fmt;
 
 use crate::{
     error::{Result, fault},
+    pausing::PausingMeter,
     value::Value,
 };
 use base::meter::Meter;
@@ -33,6 +34,9 @@ impl fmt::Debug for Document<'_> {
 /// Says whether a user may read a key.
 pub type KeyTest<'a> = &'a dyn Fn(&[u8]) -> bool;
 
+/// Returns the paths that will be evaluated in a JSON document. None stands for all of it.
+pub type Paths<'a> = &'a dyn Fn() -> Vec<&'a json::Path>;
+
 /// The keys as one request sees them.
 pub trait Keyspace {
     /// Whether some keys may belong to other parts. If not, [`Keyspace::is_visible`] is never called.
@@ -42,11 +46,15 @@ pub trait Keyspace {
     /// documents did not exist. The caller must refuse FT.INFO and FT.TAGVALS, which describe the whole index.
     fn readable_keys(&self) -> Option<KeyTest<'_>>;
     /// Visits the document of a key, if there is one.
-    fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>));
+    fn read(&self, key: &[u8], paths: Paths<'_>, visit: &mut dyn FnMut(Document<'_>));
     /// The meter of the request. A step is roughly one document or term.
-    fn meter(&self) -> &Meter;
+    fn meter(&self) -> &PausingMeter<'_>;
     /// The maximum bytes of a result.
     fn size_max(&self) -> usize;
+    /// KNN is exact if at most this many documents can match. The simulator lowers it for its small indexes.
+    fn exact_max(&self) -> usize {
+        4096
+    }
     /// Whether the part will be merged with no other. It then leaves out the documents before the offset of LIMIT.
     fn is_only_part(&self) -> bool {
         false

@@ -8,6 +8,8 @@ use base::{
 };
 use std::{borrow::Cow, fmt};
 
+use crate::pausing::PausingMeter;
+
 /// The options that Redis has and quorate lacks, as pairs of command and option.
 pub const MISSING_OPTIONS: &[(&str, &str)] = &[
     ("FT.AGGREGATE", "COLLECT"),
@@ -102,7 +104,7 @@ pub(crate) fn in_time<T>(
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResultLimit<'a> {
     pub(crate) size_max: usize,
-    pub(crate) meter: &'a Meter,
+    pub(crate) meter: &'a PausingMeter<'a>,
 }
 
 impl ResultLimit<'_> {

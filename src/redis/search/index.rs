@@ -3,7 +3,10 @@
 //! The caller updates each key that the definition covers whenever it changes. An update may take several slices, and
 //! meanwhile the index answers only FT.INFO.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
 
 use base::proto::Args;
 
@@ -58,7 +61,7 @@ pub enum Progress {
 
 #[derive(Clone, Debug)]
 pub struct Index {
-    definition: Definition,
+    definition: Rc<Definition>,
     contents: Contents,
     /// The keys of malformed documents, each with its malformed field unless the FILTER has failed.
     failures: Dictionary<(Failure, Option<usize>)>,
@@ -81,7 +84,7 @@ impl Index {
     pub fn new(definition: Definition, seed: u64) -> Self {
         Self {
             contents: Contents::new(&definition, seed),
-            definition,
+            definition: Rc::new(definition),
             failures: Dictionary::new(seed),
             due_ms: Dictionary::new(seed),
             by_time: BTreeSet::new(),
@@ -99,7 +102,11 @@ impl Index {
         Self { has_failed: true, ..Self::new(definition, 0) }
     }
 
-    pub const fn definition(&self) -> &Definition {
+    pub const fn shared_definition(&self) -> &Rc<Definition> {
+        &self.definition
+    }
+
+    pub fn definition(&self) -> &Definition {
         &self.definition
     }
 
@@ -146,6 +153,16 @@ impl Index {
         self.contents.docs.ids().map(|doc| self.contents.docs.name(doc))
     }
 
+    /// Returns the number of [keys](Index::keys).
+    pub const fn document_count(&self) -> usize {
+        self.contents.docs.len()
+    }
+
+    /// Whether a key has a document that is not excluded.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.contents.docs.find(key).is_some()
+    }
+
     /// Returns an estimate of the bytes in use. It is 0 without documents.
     pub const fn memory(&self) -> u64 {
         self.memory
@@ -154,6 +171,13 @@ impl Index {
     /// Returns the bytes that are allocated but not in use. Only a new index gets rid of them.
     pub fn spare(&self) -> u64 {
         (self.contents.spare() + self.failures.spare() + self.due_ms.spare()) as u64
+    }
+
+    /// Frees the memory of some hundred documents, which makes the index unusable. Returns false once the rest is quick
+    /// to drop.
+    pub fn free_some(&mut self) -> bool {
+        let Self { contents, failures, due_ms, .. } = self;
+        [contents.free_some(), failures.free_some(), due_ms.free_some()].contains(&true)
     }
 
     /// Runs a whole FT.SEARCH, FT.AGGREGATE, FT.TAGVALS or FT.INFO request. FT.INFO reports `progress`.
@@ -265,12 +289,14 @@ impl Index {
     fn info(&self, keyspace: &dyn Keyspace, progress: f64) -> Info {
         let is_restricted = keyspace.is_restricted();
         let docs = if is_restricted {
-            self.keys().filter(|key| keyspace.is_visible(key)).count()
+            let keys = self.keys().inspect(|_| keyspace.meter().count(1));
+            keys.filter(|key| keyspace.is_visible(key)).count()
         } else {
             self.contents.docs.len()
         };
         let (mut all, mut by_field) = (Failures::default(), BTreeMap::<_, Failures>::new());
         for id in self.failures.ids() {
+            keyspace.meter().count(1);
             let (key, (reason, field)) = (self.failures.name(id), *self.failures.value(id));
             if !is_restricted || keyspace.is_visible(key) {
                 all.add(1, key, reason.as_bytes());
@@ -280,7 +306,7 @@ impl Index {
             }
         }
         Info {
-            definition: self.definition.clone(),
+            definition: self.definition().clone(),
             progress,
             counts: info::counts(&self.contents, docs, all.count as usize),
             failure: all
@@ -309,22 +335,5 @@ impl Index {
             }
         }
         Ok(values)
-    }
-}
-
-/// The memory of a dropped index, to be freed in steps.
-#[derive(Clone, Debug)]
-pub struct DroppedIndex(Index);
-
-impl DroppedIndex {
-    #[must_use]
-    pub const fn new(index: Index) -> Self {
-        Self(index)
-    }
-
-    /// Frees the memory of some hundred documents. Returns false once the rest is quick to drop.
-    pub fn free_some(&mut self) -> bool {
-        let Index { contents, failures, due_ms, .. } = &mut self.0;
-        [contents.free_some(), failures.free_some(), due_ms.free_some()].contains(&true)
     }
 }

@@ -10,10 +10,12 @@
 //! So ties are broken by key, sums are exact, and vector search scans short codes instead of walking a graph.
 //!
 //! This crate has no clock and no threads. It stores no documents: it reads them through a [`Keyspace`].
+//! A long request calls the hook of its [`PausingMeter`], in which the caller can suspend it.
 
 pub mod limits;
 
 mod error;
+mod pausing;
 mod value;
 mod words;
 mod work;
@@ -49,9 +51,10 @@ mod reply;
 pub use contents::extract::is_in_index;
 pub use cursors::{Client, Cursors};
 pub use definition::Definition;
-pub use document::{Document, HashFields, KeyTest, Keyspace};
+pub use document::{Document, HashFields, KeyTest, Keyspace, Paths};
 pub use error::{Error, MISSING_OPTIONS};
-pub use index::{DroppedIndex, Index, Progress, Update};
-pub use merge::answer;
+pub use index::{Index, Progress, Update};
+pub use merge::{Unwritten, answer, merge};
 pub use part::Part;
+pub use pausing::PausingMeter;
 pub use work::Work;

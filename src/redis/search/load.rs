@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use crate::{
     contents::{Structure, numbers::Numbers, vectors::Vectors},
-    document::{Document, Source, to_text, to_value},
+    document::{Document, Paths, Source, to_text, to_value},
     error::{Result, fault, shown},
     field::{Flag, Kind},
     matching::Context,
@@ -19,6 +19,8 @@ use base::meter::Meter;
 
 /// Reading a document counts as this much work.
 const READ_WORK: usize = 64;
+/// Allocating a row counts as this much.
+const ROW_WORK: usize = 4;
 
 /// Where the value of a property comes from.
 #[derive(Debug)]
@@ -86,11 +88,19 @@ impl<'a> Property<'a> {
             return Ok(self.in_index(context, doc).unwrap_or(SortKey::Missing));
         }
         let mut value = None;
-        read(context, doc, &mut |document| {
+        read(context, doc, &|| Vec::from_iter(self.path()), &mut |document| {
             value = self.in_document(context, document)?;
             Ok(())
         })?;
         Ok(value.map_or(SortKey::Missing, SortKey::of))
+    }
+
+    fn path(&self) -> Option<&json::Path> {
+        if let Self::First(source) | Self::Returned(source) = self {
+            source.path.as_ref()
+        } else {
+            None
+        }
     }
 
     const fn needs_document(&self) -> bool {
@@ -181,11 +191,15 @@ impl<'a> Loader<'a> {
             properties: Vec::with_capacity(self.properties.len()),
         };
         if self.loads_all || self.properties.iter().any(|(_, property)| property.needs_document()) {
-            read(context, doc, &mut |document| self.fill(context, doc, Some(document), &mut row))?;
+            let needed = if self.loads_all { &[] } else { &self.properties[..] };
+            let paths = &|| needed.iter().filter_map(|(_, property)| property.path()).collect();
+            read(context, doc, paths, &mut |document| {
+                self.fill(context, doc, Some(document), &mut row)
+            })?;
         } else {
             self.fill(context, doc, None, &mut row)?;
         }
-        context.meter.spend(self.properties.len() + row.size() / 16)?;
+        context.meter.spend(ROW_WORK + self.properties.len() + row.size() / 16)?;
         Ok(row)
     }
 
@@ -252,13 +266,14 @@ impl<'a> Loader<'a> {
 fn read(
     context: &Context<'_>,
     doc: u32,
+    paths: Paths<'_>,
     visit: &mut dyn FnMut(Document<'_>) -> Result<()>,
 ) -> Result<()> {
     context.meter.spend(READ_WORK)?;
     let mut result = Ok(());
     context
         .keyspace
-        .read(context.contents.docs.name(doc), &mut |document| result = visit(document));
+        .read(context.contents.docs.name(doc), paths, &mut |document| result = visit(document));
     context.meter.result()?;
     result
 }

@@ -4,7 +4,10 @@
 
 use std::{borrow::Cow, cmp::Ordering};
 
-use crate::value::{Value, compare_numbers};
+use crate::{
+    pausing::PausingMeter,
+    value::{Value, compare_numbers},
+};
 
 /// The value of the SORTBY field. Unlike a [`Value`], it can borrow from the index.
 #[derive(Clone, Debug)]
@@ -90,11 +93,16 @@ pub(crate) struct Best<'a> {
     pub(crate) is_descending: bool,
     has_dropped: bool,
     copied_size: usize,
+    meter: &'a PausingMeter<'a>,
 }
 
 impl<'a> Best<'a> {
-    pub(crate) const fn new(count: usize, is_descending: bool) -> Self {
-        Self { ranks: Vec::new(), count, is_descending, has_dropped: false, copied_size: 0 }
+    pub(crate) const fn new(
+        count: usize,
+        is_descending: bool,
+        meter: &'a PausingMeter<'a>,
+    ) -> Self {
+        Self { ranks: Vec::new(), count, is_descending, has_dropped: false, copied_size: 0, meter }
     }
 
     /// Returns the bytes that it takes to find the first `count` of `offered` ranks, apart from their sort keys.
@@ -129,6 +137,7 @@ impl<'a> Best<'a> {
     }
 
     pub(crate) fn offer(&mut self, rank: Rank<'a>) {
+        self.meter.count(1);
         if !self.admits(&rank) {
             return;
         }
@@ -146,7 +155,7 @@ impl<'a> Best<'a> {
     }
 
     fn sort(&mut self) {
-        self.ranks.sort_by(|a, b| a.compare(b, self.is_descending));
+        self.meter.sort(&mut self.ranks, |a, b| a.compare(b, self.is_descending));
         let dropped = self.ranks.drain(self.count.min(self.ranks.len())..);
         self.copied_size -= dropped.map(|rank| rank.sort_key.copied_size()).sum::<usize>();
     }

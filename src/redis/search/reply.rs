@@ -6,14 +6,19 @@ use base::proto::{Style, reply::ReplyWriter};
 
 use crate::{
     part::Hit,
+    pausing::PausingMeter,
     request::Search,
     value::{Row, Value, format_digits, format_number},
 };
+
+/// Writing this many bytes of a result is a step.
+const BYTES_PER_STEP: usize = 16;
 
 pub(crate) fn write_hits(
     total: u64,
     hits: &[&Hit],
     search: &Search<'_>,
+    meter: &PausingMeter<'_>,
     reply: &mut ReplyWriter<'_>,
 ) {
     let optional =
@@ -21,6 +26,7 @@ pub(crate) fn write_hits(
     let width = 1 + optional.into_iter().map(usize::from).sum::<usize>();
     write_results(total, hits.len(), width, reply, &|at, reply| {
         let hit = hits[at];
+        meter.count(hit.size() / BYTES_PER_STEP);
         label("id", reply);
         reply.key(&hit.row.key);
         if search.with_scores {
@@ -47,8 +53,16 @@ pub(crate) fn write_hits(
     });
 }
 
-pub(crate) fn write_rows(total: u64, rows: &[Row], reply: &mut ReplyWriter<'_>) {
-    write_results(total, rows.len(), 1, reply, &|at, reply| write_properties(&rows[at], reply));
+pub(crate) fn write_rows(
+    total: u64,
+    rows: &[Row],
+    meter: &PausingMeter<'_>,
+    reply: &mut ReplyWriter<'_>,
+) {
+    write_results(total, rows.len(), 1, reply, &|at, reply| {
+        meter.count(rows[at].size() / BYTES_PER_STEP);
+        write_properties(&rows[at], reply);
+    });
 }
 
 pub(crate) fn write_value(value: &Value, reply: &mut ReplyWriter<'_>) {

@@ -30,7 +30,7 @@ pub(crate) fn collect(context: &Context<'_>, request: &Aggregation<'_>) -> Resul
         // Only the keys decide which rows are on the page, so the others are not loaded.
         ([], [Step::Page(page), ..]) if page.order.is_empty() => {
             meter.check_size(Best::memory(page.end(), found.len()))?;
-            let mut best = Best::new(page.end(), false);
+            let mut best = Best::new(page.end(), false, meter);
             (0..found.len()).for_each(|at| best.offer(found.rank(at)));
             best.finish().iter().map(|rank| rank.at).collect()
         }
@@ -62,7 +62,7 @@ pub(crate) fn collect(context: &Context<'_>, request: &Aggregation<'_>) -> Resul
             && (part.rows.len() / 2 > page.end() || size > limit.size_max)
         {
             page.trim(&mut part.rows, meter)?;
-            size = size_of_rows(&part.rows);
+            size = size_of_rows(&part.rows, meter);
         }
         limit.hold(base, size)?;
     }

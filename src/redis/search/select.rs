@@ -13,6 +13,9 @@ use crate::{
     value::Value,
 };
 
+/// The matches are ranked in chunks of this many, so that the loop need not count each.
+const CHUNK: usize = 256;
+
 pub(crate) fn select(context: &Context<'_>, search: &Search<'_>) -> Result<Matches> {
     let sorted_by =
         search.page.order.first().map(|(name, _)| Property::required(context, name)).transpose()?;
@@ -22,7 +25,7 @@ pub(crate) fn select(context: &Context<'_>, search: &Search<'_>) -> Result<Match
     let count =
         if search.page.count == 0 { 0 } else { nearest.unwrap_or_else(|| search.page.end()) };
     context.meter.allocate(Best::memory(count, found.len()))?;
-    let best = Best::new(count, search.page.is_descending());
+    let best = Best::new(count, search.page.is_descending(), context.meter);
     let ranks =
         if count == 0 { Vec::new() } else { rank(context, &mut found, sorted_by.as_ref(), best)? };
 
@@ -69,6 +72,9 @@ fn rank<'a>(
     let is_reversed = best.is_descending;
     let is_by_score = sorted_by.is_none() && context.query.nearest.is_none();
     for step in 0..len {
+        if step % CHUNK == CHUNK - 1 {
+            context.meter.spend(CHUNK)?;
+        }
         let at = if is_reversed { len - 1 - step } else { step };
         if is_by_score
             && best.rules_out(found.score_max(at), || context.contents.docs.name(found.doc(at)))

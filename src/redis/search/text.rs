@@ -8,6 +8,8 @@ use crate::error::{Result, fault, shown};
 
 /// The first byte of a stem in the dictionary. No word contains it.
 pub(crate) const STEM_MARK: u8 = 0;
+/// The most edits of a fuzzy term.
+pub(crate) const FUZZY_DISTANCE_MAX: usize = 3;
 /// The sizes of the words that are stemmed in documents. The minimum is that of Redis.
 pub(crate) const STEMMED_SIZES: std::ops::Range<usize> = 4..256;
 
@@ -197,6 +199,33 @@ pub(crate) const fn is_default_stop_word(word: &[u8]) -> bool {
             | b"is" | b"it" | b"no" | b"not" | b"of" | b"on" | b"or" | b"such" | b"that" | b"the" | b"their"
             | b"then" | b"there" | b"these" | b"they" | b"this" | b"to" | b"was" | b"will" | b"with"
     )
+}
+
+/// Returns the shortest prefix of a term with which no word within a Levenshtein distance of `word` begins.
+pub(crate) fn distant_prefix<'t>(
+    word: &[char],
+    term: &'t [u8],
+    distance: usize,
+) -> Option<&'t [u8]> {
+    if term.first() == Some(&STEM_MARK) {
+        return term.get(..1);
+    }
+    // Bit `i` of `within[edits]` says that so many edits turn the prefix into the first `i` characters of the word.
+    let mut within: [u64; FUZZY_DISTANCE_MAX + 1] = std::array::from_fn(|edits| (2 << edits) - 1);
+    let all = 1_u64.checked_shl(word.len() as u32 + 1)? - 1;
+    for (at, next) in term.utf8_chunks().next()?.valid().char_indices() {
+        let equal = word.iter().rfold(0, |bits, own| (bits | u64::from(*own == next)) << 1);
+        let before = within;
+        within[0] = before[0] << 1 & equal;
+        for edits in 1..=distance {
+            let edited = before[edits - 1] | (before[edits - 1] | within[edits - 1]) << 1;
+            within[edits] = (before[edits] << 1 & equal) | edited;
+        }
+        if within[distance] & all == 0 {
+            return term.get(..at + next.len_utf8());
+        }
+    }
+    None
 }
 
 fn is_similar(a: &[u8], b: &[u8], distance: usize) -> bool {

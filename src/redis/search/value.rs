@@ -4,6 +4,8 @@
 
 use std::{borrow::Cow, cmp::Ordering, sync::Arc};
 
+use crate::pausing::PausingMeter;
+
 /// The name of a property. The rows of a result share it.
 pub(crate) type Name = Arc<[u8]>;
 
@@ -174,8 +176,8 @@ pub(crate) fn size_of_values(values: &[Value]) -> usize {
     values.iter().map(Value::size).sum()
 }
 
-pub(crate) fn size_of_rows(rows: &[Row]) -> usize {
-    rows.iter().map(Row::size).sum()
+pub(crate) fn size_of_rows(rows: &[Row], meter: &PausingMeter<'_>) -> usize {
+    rows.iter().inspect(|_| meter.count(1)).map(Row::size).sum()
 }
 
 /// A total order in which NaN is greatest. It ignores the sign of NaN, which differs between processors.

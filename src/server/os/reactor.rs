@@ -798,11 +798,14 @@ mod tests {
         let reactor = Reactor::new(listeners, members, 100, timing, access, &options, &mut |_| {});
         let reactor = reactor.expect("it starts");
         let stopper = reactor.stopper();
-        let thread = thread::spawn(move || reactor.run());
-        let mut client = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
-        stopper.stop();
-        stopper.stop();
-        thread.join().expect("it doesn't panic").expect("it ends well");
+        let thread = thread::spawn(move || {
+            let client = TcpStream::connect(("127.0.0.1", port));
+            stopper.stop();
+            stopper.stop();
+            client
+        });
+        reactor.run().expect("it ends well");
+        let mut client = thread.join().expect("it doesn't panic").expect("it listens");
         // The client sees EOF or a reset, depending on whether the connection was accepted before the stop.
         assert_eq!(client.read(&mut [0]).unwrap_or(0), 0);
         TcpStream::connect(("127.0.0.1", port)).expect_err("nobody listens any more");

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     case::{
         Case, Feature, Features, Port, Session, Task,
-        search::{Document, DocumentKey, Expiry, Filter, Format, SearchOp, Shape},
+        search::{Document, DocumentKey, EmbeddingOp, Expiry, Filter, Format, SearchOp, Shape},
     },
     chance::Chance,
 };
@@ -18,6 +18,7 @@ const COMMANDS: &str = include_str!("search_commands.txt");
 const EXPIRING: u8 = 2;
 const FADING: DocumentKey = DocumentKey(Format::Hash, 3);
 const BLOOM_ITEMS: u64 = 6;
+const EMBEDDING_KEYS: u8 = 12;
 
 /// What all sessions of a case share.
 struct Style {
@@ -68,9 +69,35 @@ pub(super) fn add(case: &mut Case, features: Features) {
             case.sessions.push(Session { at_ms, node, port: Port::Main, task });
         }
     }
+    if is_wide && chance.percent(30) {
+        add_embeddings(case, &mut chance, nodes, style.has_scripts);
+    }
     case.sessions.sort_by_key(|session| session.at_ms);
     let limits = &mut case.config.limits;
     limits.outbox_size_max = limits.outbox_size_max.max(OUTBOX_MIN);
+}
+
+/// Adds a session that writes all embeddings, and some that change them.
+fn add_embeddings(case: &mut Case, chance: &mut Chance, nodes: usize, has_scripts: bool) {
+    let all = (0..EMBEDDING_KEYS).map(EmbeddingOp::Write).chain([EmbeddingOp::Create]);
+    let mut pipelines = vec![(case.config.start_ms, Vec::from_iter(all))];
+    for _ in 0..chance.between(1, 3) {
+        let at_ms = moment_ms(chance, &case.config, &case.faults);
+        let ops = (0..chance.between(1, 4)).map(|_| {
+            let number = chance.below(EMBEDDING_KEYS.into()) as u8;
+            match chance.below(4) {
+                0 if has_scripts => EmbeddingOp::Abort(number),
+                1 => EmbeddingOp::Delete(number),
+                _ => EmbeddingOp::Write(number),
+            }
+        });
+        pipelines.push((at_ms, ops.collect()));
+    }
+    for (at_ms, ops) in pipelines {
+        let task = Task::Search(vec![ops.into_iter().map(SearchOp::Embedding).collect()]);
+        let node = chance.below(nodes as u64) as usize;
+        case.sessions.push(Session { at_ms, node, port: Port::Main, task });
+    }
 }
 
 impl Style {

@@ -19,6 +19,9 @@ use crate::{
     },
 };
 
+/// From this `Limits::index_slice` on, the few documents of a simulated index are deleted in one slice.
+const WHOLE_DROP_SLICE: usize = 4096;
+
 pub(in crate::event_sim) struct Searches<'c> {
     case: &'c Case,
     pub(in crate::event_sim) model: Model,
@@ -89,7 +92,8 @@ impl<'c> Searches<'c> {
             skew_us: self.case.skew_us(view.now_us),
             evicts: self.case.evicts(),
             has_lost: view.has_lost,
-            has_shards: self.case.shards.is_some(),
+            drops_in_parts: self.case.shards.is_some()
+                || self.case.config.limits.index_slice() < WHOLE_DROP_SLICE,
         };
         let (mut is_served, mut retry) = (true, None);
         for &Request { op, revision, ref commands } in &session.open {

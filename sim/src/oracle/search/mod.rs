@@ -55,7 +55,8 @@ pub struct Context {
     pub evicts: bool,
     /// Whether a disaster recovery start or a rescue may have lost committed writes.
     pub has_lost: bool,
-    pub has_shards: bool,
+    /// Whether FT.DROPINDEX may delete a document twice, because it has two rounds with shards, or works in slices.
+    pub drops_in_parts: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -173,13 +174,13 @@ impl Model {
         self.registers.values_mut().for_each(|it| it.on_current(revision, sent, now_us));
     }
 
-    /// A write that alone explains a reply is committed, and has replaced the earlier ones. With shards that does not
-    /// hold for FT.DROPINDEX, whose second round also deletes the documents that shard 0 has got since the first.
+    /// A write that alone explains a reply is committed, and has replaced the earlier ones. That does not hold for an
+    /// FT.DROPINDEX in parts, which may also delete a document that was written after its first part.
     fn on_seen(&mut self, states: &scan::States, context: Context) {
         for (key, possible) in states {
             if let [(revision, _), others @ ..] = &possible[..]
                 && others.iter().all(|(other, _)| other == revision)
-                && !(context.has_shards && self.drops.contains(revision))
+                && !(context.drops_in_parts && self.drops.contains(revision))
                 && let Some(register) = self.registers.get_mut(&Name::Document(*key))
             {
                 register.on_current(*revision, context.sent, context.now_us);
@@ -223,6 +224,7 @@ fn change(op: SearchOp) -> Option<(Name, Value)> {
     Some(match op {
         SearchOp::Abort(_)
         | SearchOp::BloomExists { .. }
+        | SearchOp::Embedding(_)
         | SearchOp::LimitedQuery(..)
         | SearchOp::Query(..) => return None,
         SearchOp::Alter(format) => (Name::Index(format), Value::Altered),

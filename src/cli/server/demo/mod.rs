@@ -99,16 +99,16 @@ impl Demo {
 
     /// Starts all nodes, and a thread that adds the shards and then prints the welcome text.
     fn start(&self, data: &Path, nodes: &mut Nodes) -> Result<(), Failure> {
-        let (mut opened, mut sentinels, mut clusters) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut bound, mut sentinels, mut clusters) = (Vec::new(), Vec::new(), Vec::new());
         for (mut settings, mut listeners) in self.bind(data)? {
             for port in [&mut settings.sentinel_port, &mut settings.cluster_port] {
                 *port = listeners.add_port(*port).or_else(|_| listeners.add_port(0))?;
             }
             sentinels.push(settings.sentinel_port);
             clusters.push(settings.cluster_port);
-            opened.push((settings.open(listeners)?, settings));
+            bound.push((settings, listeners));
         }
-        opened.into_iter().try_for_each(|(reactor, settings)| nodes.add(settings, reactor))?;
+        bound.into_iter().try_for_each(|(settings, listeners)| nodes.add(settings, listeners))?;
         let text = self.welcome_text(&sentinels, &clusters);
         let (first, shards, events) = (self.port, self.shards, nodes.sender());
         // This thread is not joined, because a signal may stop the nodes before it is done.

@@ -31,6 +31,7 @@ const SIGNAL_CHECK: Duration = Duration::from_millis(50);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a node needs for each of its starts.
+#[derive(Clone)]
 pub(super) struct NodeSettings {
     pub(super) port: u16,
     pub(super) sentinel_port: u16,
@@ -47,7 +48,7 @@ impl NodeSettings {
     }
 
     /// Recovers the node's data. `listeners` must have all three ports.
-    pub(super) fn open(&self, listeners: Listeners) -> Result<Reactor, Failure> {
+    fn open(&self, listeners: Listeners) -> Result<Reactor, Failure> {
         let data = DataOptions {
             path: self.path.clone(),
             keeps_nothing: false,
@@ -71,11 +72,11 @@ impl NodeSettings {
         Ok(reactor)
     }
 
-    fn reopen(&self) -> Result<Reactor, Failure> {
+    fn bind_all(&self) -> Result<Listeners, Failure> {
         let mut listeners = self.bind()?;
         listeners.add_port(self.sentinel_port)?;
         listeners.add_port(self.cluster_port)?;
-        self.open(listeners)
+        Ok(listeners)
     }
 
     fn config(&self) -> Result<Config, Failure> {
@@ -109,13 +110,23 @@ struct Running {
 }
 
 impl Running {
-    fn start(port: u16, reactor: Reactor, events: Sender<Event>) -> Result<Self, Failure> {
-        let (stopper, name) = (reactor.stopper(), format!("localhost:{port}"));
+    /// Opens a node on a thread of its own, and runs it there.
+    fn start(
+        settings: NodeSettings,
+        listeners: Listeners,
+        events: Sender<Event>,
+    ) -> Result<Self, Failure> {
+        let (report, opened) = mpsc::channel();
         let thread = thread::Builder::new().spawn(move || {
-            let _reports_the_end = EndGuard(events);
+            let name = format!("localhost:{}", settings.port);
             let _names_the_node_in_logs = info_span!("node", %name).entered();
+            let opened = settings.open(listeners).map_err(|failure| report.send(Err(failure)));
+            let Ok(reactor) = opened else { return Ok(()) };
+            let _reports_the_end = EndGuard(events);
+            _ = report.send(Ok(reactor.stopper()));
             reactor.run()
         })?;
+        let stopper = opened.recv().expect("the thread reports unless it panics")?;
         Ok(Self { stopper, thread })
     }
 
@@ -153,7 +164,8 @@ impl DemoNode {
         if self.running.is_some() {
             return print(format_args!("Node {port} is already running.\n"));
         }
-        match self.settings.reopen().and_then(|reactor| Running::start(port, reactor, events)) {
+        let settings = self.settings.clone();
+        match settings.bind_all().and_then(|ports| Running::start(settings, ports, events)) {
             Ok(running) => {
                 self.running = Some(running);
                 print(format_args!("Node {port} is running again.\n"));
@@ -200,8 +212,12 @@ impl Nodes {
     }
 
     /// Runs a node on a thread of its own.
-    pub(super) fn add(&mut self, settings: NodeSettings, reactor: Reactor) -> Result<(), Failure> {
-        let running = Some(Running::start(settings.port, reactor, self.sender())?);
+    pub(super) fn add(
+        &mut self,
+        settings: NodeSettings,
+        listeners: Listeners,
+    ) -> Result<(), Failure> {
+        let running = Some(Running::start(settings.clone(), listeners, self.sender())?);
         self.nodes.push(DemoNode { settings, running });
         Ok(())
     }

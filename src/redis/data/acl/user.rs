@@ -355,8 +355,8 @@ fn show_selector(selector: &Selector, reply: &mut ReplyWriter<'_>) {
 }
 
 impl Rights for User {
-    fn readable_keys(&self, db: StrongDb, request: Args<'_>) -> KeyFilter<'_> {
-        let selectors = self.selectors_for(db, request);
+    fn readable_keys(&self, db: StrongDb, request: Args<'_>) -> KeyFilter {
+        let selectors = Vec::from_iter(self.selectors_for(db, request).into_iter().cloned());
         Box::new(move |key| selectors.iter().any(|one| one.may_access(key, Access::Read)))
     }
 

@@ -39,6 +39,7 @@ mod index_wait;
 mod judge;
 mod listing;
 mod metering;
+mod paused_search;
 mod removal;
 mod replies;
 mod requests;

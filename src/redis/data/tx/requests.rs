@@ -20,7 +20,7 @@ use std::{
     sync::Arc,
 };
 
-use super::follow_wire::unwrap_condition;
+use super::{follow_wire::unwrap_condition, paused_search::PausedSearch};
 use crate::{
     acl::{Credentials, User},
     audit::Signature,
@@ -91,6 +91,7 @@ pub struct Requests {
     list: Vec<Request>,
     /// The script texts for EVALSHA, because the leader may not know them.
     scripts: BTreeMap<script::Hash, Arc<[u8]>>,
+    pub search: PausedSearch,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -138,6 +139,7 @@ impl Requests {
             last_commands: None,
             list: Vec::new(),
             scripts: BTreeMap::new(),
+            search: PausedSearch::default(),
         }
     }
 
@@ -146,6 +148,7 @@ impl Requests {
         self.words.clear();
         self.last_commands = None;
         self.list.clear();
+        self.search = PausedSearch::default();
         if !self.scripts.is_empty() {
             self.scripts.clear();
         }

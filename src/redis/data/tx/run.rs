@@ -46,7 +46,7 @@ pub enum Stop {
     Done,
     /// This shard does not currently serve the request's slots.
     Elsewhere,
-    /// The request needs a search index that this node is still building.
+    /// The request needs a search index that is behind the keys, or its search has paused.
     Indexing,
     /// Only the leader can execute the request, and the `Tx` is not in `Mode::Leader`.
     NeedsLeader,
@@ -99,6 +99,7 @@ impl Requests {
         tx.scope.speaks_cluster = matches!(context.extent, Extent::Shard);
         tx.scope.is_guarded |= metering::is_large(tx, self.arguments());
         tx.lookups = replies.lookups;
+        tx.search = self.search.take(first);
 
         let may_share = tx.shares_values && context.style != Style::Plain;
         let (keys, mut at) = (&mut Prefetched::new(), first);
@@ -131,6 +132,12 @@ impl Requests {
                 }
             }
         };
+        if let Some(ticket) = tx.search.take().filter(|_| stop == Stop::Indexing) {
+            self.search.set(at, ticket);
+        }
+        if tx.search_nanos > 0 {
+            replies.timing.add(0, std::mem::take(&mut tx.search_nanos));
+        }
         tx.show_command(None);
         replies.lookups = tx.lookups;
         stop
@@ -153,6 +160,7 @@ impl Requests {
         replies: &mut Replies,
     ) -> Result<(), Stop> {
         if tx.scope.is_guarded && !self.admit(at, tx, replies)? {
+            tx.search = None;
             return Ok(());
         }
         let (before, lookups, style) = (tx.savepoint(), tx.lookups, self.context.style);

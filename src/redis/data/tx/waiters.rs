@@ -29,6 +29,14 @@ pub struct Wait {
     pub state: Vec<u8>,
 }
 
+impl Wait {
+    /// Whether the command waits for no key, but only for its next slice.
+    #[must_use]
+    pub const fn is_between_slices(&self) -> bool {
+        self.needs.is_empty()
+    }
+}
+
 /// What a key must hold for a blocked command to get its reply.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Need {

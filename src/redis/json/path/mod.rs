@@ -29,6 +29,13 @@ pub struct Path {
     memory: usize,
 }
 
+/// A segment that matches at most one value.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Step<'a> {
+    Index(i64),
+    Name(&'a [u8]),
+}
+
 impl Path {
     /// # Errors
     /// If `text` is not a path, or exceeds a limit.
@@ -114,6 +121,23 @@ impl Path {
         meter: &Meter,
     ) -> Result<Vec<Encoded<'a>>, Error> {
         select::all(&self.segments[..self.segments.len().saturating_sub(1)], root, meter)
+    }
+
+    /// Whether the path has no filter, union or `..`. Those may refer to the root, or reach a limit that depends on the
+    /// size of the whole document.
+    pub(crate) fn is_plain(&self) -> bool {
+        let is_costly =
+            |it: &Segment| matches!(it.selector, Selector::Filter(_) | Selector::Union(_));
+        !self.segments.iter().any(|segment| segment.descends || is_costly(segment))
+    }
+
+    /// Returns the segment at `depth` of a plain path, if it matches at most one value.
+    pub(crate) fn step(&self, depth: usize) -> Option<Step<'_>> {
+        match &self.segments.get(depth)?.selector {
+            Selector::Index(index) => Some(Step::Index(*index)),
+            Selector::Name(name) => Some(Step::Name(name)),
+            _ => None,
+        }
     }
 
     /// Returns the last segment, if it is one name.

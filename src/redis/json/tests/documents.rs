@@ -1,7 +1,7 @@
 //! Tests of the encoding, the limits and the chunks. The commands' tests compare paths and changes with Redis.
 
 use base::meter::Meter;
-use quorate_json::{Document, Editor, Encoded, Error, Number, Path, Value, chunks};
+use quorate_json::{Document, Editor, Encoded, Error, Excerpt, Number, Patch, Path, Value, chunks};
 
 fn parse(text: &str) -> Document {
     Document::parse(text.as_bytes()).expect("valid JSON")
@@ -134,8 +134,7 @@ fn chunks_follow_a_model_and_few_are_rewritten() {
             editor.remove(items[index]);
             model.remove(index);
         }
-        let rewrites =
-            chunks::rewrites(&old, &mut stored.iter().map(Vec::len), &editor.finish().unwrap());
+        let rewrites = chunks::rewrites(&stored, &editor.finish().unwrap());
         assert!(rewrites.iter().map(|rewrite| rewrite.bytes.len()).sum::<usize>() < 6000);
         for rewrite in rewrites.into_iter().rev() {
             stored.splice(rewrite.chunks, chunks::split(&rewrite.bytes).map(Vec::from));
@@ -143,4 +142,92 @@ fn chunks_follow_a_model_and_few_are_rewritten() {
         assert!(stored.concat() == encode(&model).encoded().bytes(), "round {round}");
         assert!(stored.iter().rev().skip(1).all(|chunk| (254..=1524).contains(&chunk.len())));
     }
+}
+
+/// Returns a random value as text. Its members have the names `a` to `c`, and a long one.
+fn draw(seed: &mut u64, depth: u64) -> String {
+    let (kind, len) = (next(seed) % (2 + depth), next(seed) as usize % 5);
+    match kind {
+        0 => next(seed).to_string(),
+        1 => format!(r#""{}""#, "x".repeat(len * 70)),
+        2 => format!("[{}]", Vec::from_iter((0..len).map(|_| draw(seed, depth - 1))).join(",")),
+        _ => {
+            let names = ["a", "b", "a_name_that_spans_several_chunks", "c"].into_iter().take(len);
+            let members = names.map(|name| format!(r#""{name}":{}"#, draw(seed, depth - 1)));
+            format!("{{{}}}", Vec::from_iter(members).join(","))
+        }
+    }
+}
+
+/// Changes the matches of a path, or adds its last name.
+fn change(root: Encoded<'_>, path: &Path, way: u64) -> Result<Patch, Error> {
+    let (meter, new) = (&Meter::unlimited(), Value::String(&[b'y'; 300]));
+    let (mut editor, matches) = (Editor::new(root, usize::MAX), path.find(root, meter)?);
+    for value in matches.iter().copied() {
+        match (way % 4, value.value()) {
+            (0, _) => editor.remove(value),
+            (1, Value::Array(_)) => editor.insert(value, 1, &[new])?,
+            (1, Value::String(_)) => editor.append(value, b"z")?,
+            (2, Value::Array(_) | Value::Object(_)) => editor.trim(value, 0..0),
+            _ => editor.replace(value, new)?,
+        }
+    }
+    if let ([], Some(name), true) = (&matches[..], path.last_name(), path.is_single())
+        && let [parent] = path.find_parents(root, meter)?[..]
+        && let Value::Object(_) = parent.value()
+    {
+        editor.add_member(parent, name, new)?;
+    }
+    editor.finish()
+}
+
+#[test]
+fn an_excerpt_has_the_same_matches_and_changes_as_its_document() {
+    let steps = [
+        ".a",
+        ".a",
+        ".b",
+        ".c",
+        ".a_name_that_spans_several_chunks",
+        "[0]",
+        "[2]",
+        "[-1]",
+        "[-3]",
+        ".*",
+    ];
+    let (seed, meter, mut changed) = (&mut 3, &Meter::unlimited(), 0);
+    for way in 0..6000 {
+        let document = parse(&draw(seed, 4));
+        let (root, old) = (document.encoded(), document.encoded().bytes());
+        let stored = Vec::from_iter(old.chunks(9 + way as usize % 40));
+        let paths = [(); 3].map(|()| {
+            let text =
+                String::from_iter((0..1 + next(seed) % 3).map(|_| steps[next(seed) as usize % 10]));
+            Path::parse(format!("${text}").as_bytes()).unwrap()
+        });
+        let excerpt = Excerpt::new(&stored, &paths.each_ref(), meter).unwrap();
+        for path in &paths {
+            let [whole, part] = [root, excerpt.root()].map(|root| path.select(root.value(), meter));
+            assert_eq!(whole.unwrap(), part.unwrap(), "{path:?} in {}", root.value());
+        }
+        let (path, excerpt) = (&paths[0], Excerpt::new(&stored, &[&paths[0]], meter).unwrap());
+        let patch = excerpt.widen(change(excerpt.root(), path, way).unwrap(), usize::MAX).unwrap();
+        let new = change(root, path, way).unwrap().apply(old);
+        assert!(patch.apply(old) == new, "way {way}: {path:?} in {}", root.value());
+        changed += usize::from(new != old && excerpt.root().bytes().len() < old.len());
+    }
+    assert!(changed > 300, "{changed}");
+}
+
+#[test]
+fn an_excerpt_copies_one_field_and_limits_the_whole_document() {
+    let text = format!(r#"{{"text":"{}","list":[1,{{"n":2}},3]}}"#, "x".repeat(1 << 20));
+    let (document, meter) = (parse(&text), &Meter::unlimited());
+    let stored = Vec::from_iter(chunks::split(document.encoded().bytes()));
+    let path = &Path::parse(b"$.list[1].n").unwrap();
+    let excerpt = Excerpt::new(&stored, &[path], meter).unwrap();
+    assert_eq!(excerpt.root().value().to_string(), r#"{"list":[null,{"n":2}]}"#);
+    assert!(meter.size() < 100 && meter.steps() < 100);
+    assert!(excerpt.widen(change(excerpt.root(), path, 3).unwrap(), 1 << 20).is_err());
+    assert!(Excerpt::new(&stored[..500].to_vec(), &[path], meter).is_none());
 }

@@ -10,10 +10,10 @@ use super::reducer::{Reducer, State};
 use crate::{
     error::{Result, ResultLimit, at_most, fault, shown},
     limits::{EXPANSIONS_MAX, FIELDS_MAX, STEPS_MAX},
+    pausing::PausingMeter,
     value::{Name, Row, Value, size_of_values},
     words::Words,
 };
-use base::meter::Meter;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Grouping {
@@ -100,9 +100,8 @@ impl Groups {
             for (reducer, state) in grouping.reducers.iter().zip(states) {
                 let (growth, old_size) = (reducer.growth(row), state.size);
                 limit.check(growth)?;
-                // The steps include a share of sorting the state.
                 meter.spend(1 + row.properties.len() + growth / 4)?;
-                reducer.add(state, row);
+                reducer.add(state, row, meter);
                 self.size = self.size - old_size + state.size;
                 limit.hold(base, self.size)?;
             }
@@ -112,11 +111,12 @@ impl Groups {
     }
 
     /// Returns the bytes of the groups.
-    pub(crate) fn size(&self) -> usize {
+    pub(crate) fn size(&self, meter: &PausingMeter<'_>) -> usize {
         let of_states = |states: &[State]| {
             states.iter().map(|state| size_of::<State>() + state.size).sum::<usize>()
         };
-        self.states.iter().map(|(values, states)| size_of_values(values) + of_states(states)).sum()
+        let groups = self.states.iter().inspect(|_| meter.count(2));
+        groups.map(|(values, states)| size_of_values(values) + of_states(states)).sum()
     }
 
     /// Adds the groups of another shard. No row may be added afterwards.
@@ -130,19 +130,21 @@ impl Groups {
         }
     }
 
-    pub(crate) fn finish(self, grouping: &Grouping, meter: &Meter) -> Result<Vec<Row>> {
-        let (mut rows, mut groups) =
-            (Vec::with_capacity(self.states.len()), Vec::from_iter(self.states));
+    pub(crate) fn finish(self, grouping: &Grouping, meter: &PausingMeter<'_>) -> Result<Vec<Row>> {
+        let mut rows = Vec::with_capacity(self.states.len());
+        let mut groups = Vec::from_iter(self.states.into_iter().inspect(|_| meter.count(2)));
         // A group with a stored value belongs where its first value is.
-        groups.sort_by(|(a, _), (b, _)| a.iter().map(Value::items).cmp(b.iter().map(Value::items)));
+        meter.sort(&mut groups, |(a, _), (b, _)| {
+            a.iter().map(Value::items).cmp(b.iter().map(Value::items))
+        });
         for (values, states) in groups {
-            meter.spend(1 + states.iter().map(|state| 1 + state.size / 4).sum::<usize>())?;
+            meter.spend(8 * (1 + states.len()))?;
             let mut properties = Vec::new();
             for (name, value) in grouping.properties.iter().zip(values) {
                 properties.extend(value.items().iter().map(|item| (name.clone(), item.clone())));
             }
             for (reducer, state) in grouping.reducers.iter().zip(states) {
-                let (result, stored) = reducer.finish(state);
+                let (result, stored) = reducer.finish(state, meter);
                 let values = [result].into_iter().chain(stored);
                 properties.extend(values.map(|value| (reducer.name.clone(), value)));
             }

@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     error::{Result, fault, shown},
+    pausing::PausingMeter,
     value::{Name, Row, Value, size_of_values},
     words::{Words, keyword, property},
 };
@@ -122,7 +123,7 @@ impl Reducer {
         inputs.chain(stored).map(Value::size).sum::<usize>() + candidates * candidate_size
     }
 
-    pub(crate) fn add(&self, state: &mut State, row: &Row) {
+    pub(crate) fn add(&self, state: &mut State, row: &Row, meter: &PausingMeter<'_>) {
         let input = |at: usize| self.properties.get(at).map_or(&Value::Null, |name| row.get(name));
         let is_value = |item: &&Value| !item.is_null();
         let items = input(0).items().iter().filter(is_value);
@@ -156,13 +157,14 @@ impl Reducer {
             }
         }
         if state.values.len() >= 2 * state.compacted_len + SLACK {
-            *state = State::new(state.count, self.compact(std::mem::take(&mut state.values)));
+            *state =
+                State::new(state.count, self.compact(std::mem::take(&mut state.values), meter));
         }
     }
 
     /// Returns the result, and its [stored](Row::stored) value if it has one.
-    pub(crate) fn finish(&self, state: State) -> (Value, Option<Value>) {
-        let values = self.compact(state.values);
+    pub(crate) fn finish(&self, state: State, meter: &PausingMeter<'_>) -> (Value, Option<Value>) {
+        let values = self.compact(state.values, meter);
         let first = values.first().filter(|_| matches!(self.function, Function::First { .. }));
         let stored = first.and_then(|candidate| candidate.items().get(VALUE_AT + 1).cloned());
         (self.result(values, state.count as f64), stored)
@@ -192,15 +194,21 @@ impl Reducer {
         })
     }
 
-    fn compact(&self, mut values: Vec<Value>) -> Vec<Value> {
+    fn compact(&self, mut values: Vec<Value>, meter: &PausingMeter<'_>) -> Vec<Value> {
+        meter.count(values.len());
         match self.function {
             Function::Average | Function::Sum => {
                 return exact_sum(&values).into_iter().map(Value::Number).collect();
             }
-            Function::Count | Function::Deviation | Function::Quantile(_) => values.sort(),
+            Function::Count | Function::Deviation | Function::Quantile(_) => {
+                meter.sort(&mut values, Value::cmp)
+            }
             Function::CountDistinct | Function::ToList => {
-                values.sort();
-                values.dedup();
+                meter.sort(&mut values, Value::cmp);
+                values.dedup_by(|later, kept| {
+                    meter.count(2);
+                    later == kept
+                });
             }
             Function::First { is_descending } => {
                 let first = values.into_iter().min_by(|a, b| {
@@ -213,7 +221,7 @@ impl Reducer {
             Function::Max => return Vec::from_iter(values.into_iter().max()),
             Function::Min => return Vec::from_iter(values.into_iter().min()),
             Function::Sample(count) => {
-                values.sort();
+                meter.sort(&mut values, Value::cmp);
                 values.truncate(count);
             }
         }

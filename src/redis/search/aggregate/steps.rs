@@ -11,10 +11,10 @@ use super::{
 use crate::{
     error::{Result, ResultLimit, at_most, fault, shown},
     limits::FIELDS_MAX,
+    pausing::PausingMeter,
     value::{Name, Row, Value, size_of_rows},
     words::{Words, keyword},
 };
-use base::meter::Meter;
 
 /// How many results FT.SEARCH and SORTBY give without a limit.
 pub(crate) const DEFAULT_COUNT: usize = 10;
@@ -34,13 +34,16 @@ impl Step {
     }
 
     /// Runs an APPLY or a FILTER. Returns whether the row stays.
-    pub(crate) fn run_on(&self, row: &mut Row, meter: &Meter) -> Result<bool> {
+    pub(crate) fn run_on(&self, row: &mut Row, meter: &PausingMeter<'_>) -> Result<bool> {
         match self {
             Self::Apply(expression, name) => {
                 meter.spend(row.search_steps(name))?;
                 row.set(name, expression.evaluate(row, meter)?);
             }
-            Self::Filter(expression) => return Ok(expression.evaluate(row, meter)?.is_true()),
+            Self::Filter(expression) => {
+                meter.spend(1)?;
+                return Ok(expression.evaluate(row, meter)?.is_true());
+            }
             Self::Group(_) | Self::Page(_) => {}
         }
         Ok(true)
@@ -116,16 +119,18 @@ impl Page {
     }
 
     /// Sorts the rows, and drops those after the page.
-    pub(crate) fn trim(&self, rows: &mut Vec<Row>, meter: &Meter) -> Result<()> {
+    pub(crate) fn trim(&self, rows: &mut Vec<Row>, meter: &PausingMeter<'_>) -> Result<()> {
         let mut order =
             sorted_positions(rows.len(), |a, b| self.compare(&rows[a], &rows[b], meter))?;
         order.truncate(self.end());
-        *rows = order.into_iter().map(|at| std::mem::take(&mut rows[at])).collect();
+        let order = order.into_iter().inspect(|_| meter.count(2));
+        let kept = order.map(|at| std::mem::take(&mut rows[at])).collect();
+        meter.free(std::mem::replace(rows, kept));
         Ok(())
     }
 
     /// A row without the property comes last in both directions. Null is the least value.
-    fn compare(&self, a: &Row, b: &Row, meter: &Meter) -> Result<Ordering> {
+    fn compare(&self, a: &Row, b: &Row, meter: &PausingMeter<'_>) -> Result<Ordering> {
         for (name, is_descending) in &self.order {
             let (first, second) = (a.find(name), b.find(name));
             meter.spend(a.search_steps(name) + first.map_or(0, Value::size) / 32)?;
@@ -138,7 +143,7 @@ impl Page {
                 return Ok(order);
             }
         }
-        meter.spend_on_bytes(a.key.len())?;
+        meter.spend(1 + a.key.len() / 32)?;
         Ok(if self.is_descending() { b.default_order(a) } else { a.default_order(b) })
     }
 }
@@ -179,10 +184,14 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(crate) fn of_groups(groups: Groups, grouping: &Grouping, meter: &Meter) -> Result<Self> {
+    pub(crate) fn of_groups(
+        groups: Groups,
+        grouping: &Grouping,
+        meter: &PausingMeter<'_>,
+    ) -> Result<Self> {
         let mut table =
             Self { total: groups.states.len() as u64, rows: groups.finish(grouping, meter)? };
-        table.fix_order();
+        table.fix_order(meter);
         Ok(table)
     }
 
@@ -196,9 +205,7 @@ impl Table {
         // Only a page of the merged rows has to fit into a result.
         let (memory, meter) = (ResultLimit { size_max: usize::MAX, ..limit }, limit.meter);
         for step in steps {
-            let size = size_of_rows(&self.rows);
-            meter.spend_on_bytes(size)?;
-            memory.hold(base, size)?;
+            memory.hold(base, size_of_rows(&self.rows, meter))?;
             match step {
                 Step::Apply(..) => self.run_per_row(step, limit)?,
                 Step::Filter(_) => {
@@ -214,8 +221,8 @@ impl Table {
                 }
                 Step::Page(page) => {
                     page.trim(&mut self.rows, meter)?;
-                    self.rows.drain(..page.offset.min(self.rows.len()));
-                    self.fix_order();
+                    meter.free(self.rows.drain(..page.offset.min(self.rows.len())));
+                    self.fix_order(meter);
                 }
             }
         }
@@ -238,8 +245,9 @@ impl Table {
     }
 
     /// Makes the current order the one that breaks ties in later steps.
-    fn fix_order(&mut self) {
+    fn fix_order(&mut self, meter: &PausingMeter<'_>) {
         for (at, row) in (0_u64..).zip(&mut self.rows) {
+            meter.count(4);
             (row.key, row.distance) = (at.to_be_bytes().to_vec(), 0.0);
         }
     }

@@ -8,18 +8,23 @@
 
 use std::ops::RangeInclusive;
 
-use fearless_simd::{Level, dispatch, f32x16, prelude::*, u8x16, u8x64, u16x32};
+use base::probe::{Mutant, planted};
+use fearless_simd::{Level, dispatch, f32x4, prelude::*, u8x16, u8x64, u16x32};
 use prefetch_index::prefetch_index;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::distance::{Metric, Origin, Space};
+use super::bounds::{Bounds, LANES};
+use crate::{
+    distance::{Metric, Origin, Space},
+    pausing::PausingMeter,
+};
 
 /// With fewer dimensions the estimates rule out too little, and with more a query would be rounded too coarsely.
 const DIMENSIONS: RangeInclusive<usize> = 64..=8192;
-/// The number of codes in a block.
-const LANES: usize = 64;
 /// How many blocks ahead a scan prefetches.
 const BLOCKS_AHEAD: usize = 1;
+/// A scan counts its steps after this many blocks.
+const BLOCKS_PER_CHUNK: usize = 64;
 const ROTATION_ROUNDS: u64 = 2;
 /// The deviation of an estimate for a right angle, times the root of the dimensions: the root of `PI / 2 - 1`.
 const DEVIATION: f32 = 0.756;
@@ -79,7 +84,10 @@ impl Codes {
         self.len -= 1;
         let (block, lane) = (&self.blocks[self.len / LANES], self.len % LANES);
         let bytes = block.rows.iter().map(|row| row[column(lane)]).collect();
-        self.set(at, &Code { bytes, scale: block.scales[lane], length: block.lengths[lane] });
+        let last = Code { bytes, scale: block.scales[lane], length: block.lengths[lane] };
+        if !planted(Mutant::KeepsRemovedCode) {
+            self.set(at, &last);
+        }
         self.blocks.truncate(self.len.div_ceil(LANES));
     }
 
@@ -89,23 +97,13 @@ impl Codes {
     }
 
     /// Returns a bound for each code, unless the query is zero or its numbers are extreme.
-    pub(crate) fn bounds(&self, query: &Origin) -> Option<Bounds> {
-        let query = Query::new(self.space, query)?;
-        Some(dispatch!(Level::new(), simd => self.scan(simd, &query)))
-    }
-
-    #[inline(always)]
-    fn scan<S: Simd>(&self, simd: S, query: &Query) -> Bounds {
-        let (mut blocks, mut least) = (Vec::with_capacity(self.blocks.len()), Vec::new());
-        for (at, block) in self.blocks.iter().enumerate() {
-            let ahead = self.blocks.get(at + BLOCKS_AHEAD).unwrap_or(block);
-            let bounds = query.bounds(block, &query.agreement(simd, block, ahead));
-            let [a, b, c, d] =
-                [0, 1, 2, 3].map(|at| f32x16::from_slice(simd, &bounds[16 * at..][..16]));
-            least.push(a.min(b).min(c.min(d)).reduce_min());
-            blocks.push(bounds);
+    pub(crate) fn bounds(&self, query: &Origin, meter: &PausingMeter<'_>) -> Option<Bounds> {
+        let (query, mut bounds) = (Query::new(self.space, query)?, Bounds::new(self.len));
+        for chunk in self.blocks.chunks(BLOCKS_PER_CHUNK) {
+            dispatch!(Level::new(), simd => query.scan(simd, chunk, &mut bounds));
+            meter.count(chunk.len() * LANES * (1 + self.space.dimensions / 1024));
         }
-        Bounds { blocks, least, len: self.len }
+        Some(bounds)
     }
 
     fn set(&mut self, at: usize, code: &Code) {
@@ -185,6 +183,15 @@ impl Query {
         })
     }
 
+    /// Appends the bounds for some blocks.
+    #[inline(always)]
+    fn scan<S: Simd>(&self, simd: S, blocks: &[Block], all: &mut Bounds) {
+        for (at, block) in blocks.iter().enumerate() {
+            let ahead = blocks.get(at + BLOCKS_AHEAD).unwrap_or(block);
+            all.push(simd, self.bounds(block, &self.agreement(simd, block, ahead)));
+        }
+    }
+
     /// Returns, for each code of a block, the sum of the weights whose signs agree with it.
     #[inline(always)]
     fn agreement<S: Simd>(&self, simd: S, block: &Block, ahead: &Block) -> [[u16; LANES / 2]; 2] {
@@ -220,44 +227,6 @@ impl Query {
     }
 }
 
-/// For each vector, a distance that it is unlikely to be below.
-#[derive(Debug)]
-pub(crate) struct Bounds {
-    blocks: Vec<[f32; LANES]>,
-    /// The least bound in each block, which may be that of an unused lane.
-    least: Vec<f32>,
-    len: usize,
-}
-
-impl Bounds {
-    /// Returns the greatest of the `count` least bounds. `count` is from 1 to the number of vectors.
-    pub(crate) fn nth_least(&self, count: usize) -> f32 {
-        let mut least = Vec::with_capacity(2 * count);
-        self.visit_up_to(f32::INFINITY, |_, bound, limit| {
-            least.push(bound);
-            if least.len() == 2 * count {
-                *limit = *least.select_nth_unstable_by(count - 1, f32::total_cmp).1;
-                least.truncate(count);
-            }
-        });
-        *least.select_nth_unstable_by(count - 1, f32::total_cmp).1
-    }
-
-    /// Visits the position and the bound of each vector up to a limit, which `visit` may lower.
-    pub(crate) fn visit_up_to(&self, mut limit: f32, mut visit: impl FnMut(usize, f32, &mut f32)) {
-        for (at, (block, least)) in self.blocks.iter().zip(&self.least).enumerate() {
-            if *least > limit {
-                continue;
-            }
-            for (lane, bound) in block[..LANES.min(self.len - at * LANES)].iter().enumerate() {
-                if *bound <= limit {
-                    visit(at * LANES + lane, *bound, &mut limit);
-                }
-            }
-        }
-    }
-}
-
 fn length(space: Space, vector: &Origin) -> f32 {
     if space.metric == Metric::Cosine { 1.0 } else { vector.length as f32 }
 }
@@ -273,27 +242,44 @@ fn magnitude(numbers: &[f32]) -> f32 {
 fn rotate(mut numbers: Vec<f32>) -> Vec<f32> {
     numbers.resize(numbers.len().next_multiple_of(8), 0.0);
     let mut mixed = vec![0.0; numbers.len()];
-    for round in 0..ROTATION_ROUNDS {
-        for (at, chunk) in (0_u64..).zip(numbers.chunks_mut(64)) {
-            let signs = xxh3_64_with_seed(&at.to_le_bytes(), round);
-            for (bit, number) in chunk.iter_mut().enumerate() {
-                *number = f32::from_bits(number.to_bits() ^ ((signs >> bit) as u32) << 31);
-            }
-        }
+    dispatch!(Level::new(), simd => for round in 0..ROTATION_ROUNDS {
+        change_signs(&mut numbers, round);
         for _ in 0..numbers.len().next_power_of_two().ilog2() {
-            let (front, back) = numbers.split_at(numbers.len() / 2);
-            for ((pair, a), b) in mixed.as_chunks_mut().0.iter_mut().zip(front).zip(back) {
-                *pair = [a + b, a - b];
-            }
+            mix(simd, &numbers, &mut mixed);
             std::mem::swap(&mut numbers, &mut mixed);
         }
-    }
+    });
     numbers
+}
+
+#[inline(always)]
+fn change_signs(numbers: &mut [f32], round: u64) {
+    for (at, chunk) in (0_u64..).zip(numbers.chunks_mut(64)) {
+        let signs = xxh3_64_with_seed(&at.to_le_bytes(), round).to_le_bytes();
+        for (eight, signs) in chunk.as_chunks_mut::<8>().0.iter_mut().zip(signs) {
+            for (bit, number) in eight.iter_mut().enumerate() {
+                *number = f32::from_bits(number.to_bits() ^ (u32::from(signs) >> bit) << 31);
+            }
+        }
+    }
+}
+
+/// Writes the sum and the difference of each number of the first half and its counterpart in the second.
+#[inline(always)]
+fn mix<S: Simd>(simd: S, numbers: &[f32], mixed: &mut [f32]) {
+    let (front, back) = numbers.split_at(numbers.len() / 2);
+    let halves = front.as_chunks().0.iter().zip(back.as_chunks().0);
+    for (eight, (a, b)) in mixed.as_chunks_mut::<8>().0.iter_mut().zip(halves) {
+        let (a, b) = (f32x4::load_array_ref(simd, a), f32x4::load_array_ref(simd, b));
+        let (sums, differences) = (a + b, a - b);
+        eight[..4].copy_from_slice(&sums.zip_low(differences).to_array());
+        eight[4..].copy_from_slice(&sums.zip_high(differences).to_array());
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use base::rng::Rng;
+    use base::{meter::Meter, rng::Rng};
 
     use super::*;
     use crate::distance::{Element, Stored};
@@ -321,7 +307,8 @@ mod tests {
             let origins = Vec::from_iter(all.iter().map(|it| Origin::new(space, &it.0, &it.1)));
             let mut codes = Codes::new(space).unwrap();
             origins[1..].iter().for_each(|origin| codes.push(origin));
-            codes.bounds(&origins[0]).unwrap().visit_up_to(f32::INFINITY, |at, bound, _| {
+            let bounds = codes.bounds(&origins[0], &PausingMeter::never(&Meter::unlimited()));
+            bounds.unwrap().visit_up_to(f32::INFINITY, |at, bound, _| {
                 let ((upper, lower), square) = (&all[at + 1], origins[at + 1].square);
                 let distance =
                     origins[0].distance(Stored { upper, lower, square }, &mut Vec::new());
@@ -345,8 +332,11 @@ mod tests {
             let mut codes = Codes::new(space).unwrap();
             origins.iter().for_each(|origin| codes.push(origin));
             let query = Query::new(space, &origins[0]).unwrap();
-            let [basic, best] = [Level::baseline(), Level::new()]
-                .map(|level| dispatch!(level, simd => codes.scan(simd, &query)).blocks[0]);
+            let [basic, best] = [Level::baseline(), Level::new()].map(|level| {
+                let mut bounds = Bounds::new(3);
+                dispatch!(level, simd => query.scan(simd, &codes.blocks, &mut bounds));
+                bounds.blocks[0]
+            });
             assert_eq!(basic[..3], best[..3]);
             assert!(best[0] <= 0.0 && best[1] > 0.0, "{best:?}");
             hash = xxh3_64_with_seed(best.map(f32::to_le_bytes)[..3].as_flattened(), hash);

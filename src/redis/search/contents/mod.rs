@@ -4,6 +4,7 @@
 //! A removal leaves nothing behind but free slots, which later documents use. They count as
 //! [spare](Contents::spare), and not as memory.
 
+pub(crate) mod bounds;
 pub(crate) mod codes;
 pub(crate) mod extract;
 pub(crate) mod forward;

@@ -2,7 +2,10 @@
 //!
 //! A term exists exactly as long as a document has it.
 
-use crate::tables::{dictionary::Dictionary, postings::Postings, sorted::Sorted};
+use crate::{
+    tables::{dictionary::Dictionary, postings::Postings, sorted::Sorted},
+    text::distant_prefix,
+};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Terms {
@@ -57,6 +60,16 @@ impl Terms {
             self.order.remove(&|other| self.dictionary.name(*other) < name);
             self.dictionary.remove(term);
         }
+    }
+
+    /// Returns the words within a Levenshtein distance of `word` in alphabetical order, and a few other terms.
+    pub(crate) fn near(&self, word: &[u8], distance: usize) -> impl Iterator<Item = u32> + use<'_> {
+        let word = Vec::from_iter(String::from_utf8_lossy(word).chars());
+        let run_of = move |id: &u32| {
+            let prefix = distant_prefix(&word, self.dictionary.name(*id), distance);
+            move |other: &u32| prefix.is_some_and(|it| self.dictionary.name(*other).starts_with(it))
+        };
+        self.order.skipping(run_of).copied()
     }
 
     /// Returns the terms with a prefix, in alphabetical order.

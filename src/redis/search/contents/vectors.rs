@@ -2,13 +2,21 @@
 //!
 //! There are no holes: the last vector takes the place of a removed one.
 
-use super::codes::Codes;
+use fearless_simd::{Level, dispatch};
+
+use super::{
+    bounds::{Bounds, LANES},
+    codes::Codes,
+};
 use crate::{
     distance::{Origin, Space, Stored},
+    pausing::PausingMeter,
     tables::column::Column,
 };
 
 const PAGE_SIZE: usize = 256 << 10;
+/// How many vectors ahead a scan prefetches.
+pub(crate) const VECTORS_AHEAD: usize = 4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Vectors {
@@ -147,6 +155,25 @@ impl Vectors {
             }
         }
         nearest.filter(|nearest| *nearest <= limit)
+    }
+
+    /// Returns a distance that each vector is certain not to be below, if its upper half gives one.
+    pub(crate) fn lower_bounds(&self, origin: &Origin, meter: &PausingMeter<'_>) -> Option<Bounds> {
+        let mut bounds = origin.has_lower_bounds().then(|| Bounds::new(self.len))?;
+        for first in (1..=self.len).step_by(LANES) {
+            dispatch!(Level::new(), simd => {
+                let mut block = [f32::INFINITY; LANES];
+                for (bound, position) in block.iter_mut().zip(first..self.len + 1) {
+                    let (page, at) = self.locate(position as u64);
+                    let ahead = self.upper(self.len.min(position + VECTORS_AHEAD) as u64);
+                    let square = self.pages[page].owners[at].square;
+                    *bound = origin.lower_bound(simd, self.upper(position as u64), square, ahead);
+                }
+                bounds.push(simd, block);
+            });
+            meter.spend(LANES * (1 + self.space.dimensions / 64)).ok()?;
+        }
+        Some(bounds)
     }
 
     /// Frees the last page, and returns whether any is left. The vectors are unusable afterwards.

@@ -8,10 +8,10 @@ use crate::{
     contents::{Contents, numbers::Numbers},
     document::Keyspace,
     error::Result,
+    pausing::PausingMeter,
     query::tree::Range,
     tables::postings::Postings,
 };
-use base::meter::Meter;
 
 pub(crate) struct Corpus {
     /// One bit for each number of a document. `None` if the user may read all.
@@ -22,7 +22,11 @@ pub(crate) struct Corpus {
 }
 
 impl Corpus {
-    pub(crate) fn new(contents: &Contents, keyspace: &dyn Keyspace, meter: &Meter) -> Result<Self> {
+    pub(crate) fn new(
+        contents: &Contents,
+        keyspace: &dyn Keyspace,
+        meter: &PausingMeter<'_>,
+    ) -> Result<Self> {
         let Some(is_readable) = keyspace.readable_keys() else {
             return Ok(Self { readable: None, docs: contents.docs.len(), length: contents.length });
         };
@@ -58,18 +62,18 @@ impl Corpus {
 
     /// Whether any document has the term of this list.
     #[inline]
-    pub(crate) fn has_term(&self, list: &Postings, meter: &Meter) -> Result<bool> {
+    pub(crate) fn has_term(&self, list: &Postings, meter: &PausingMeter<'_>) -> Result<bool> {
         Ok(self.is_whole_index() || self.count(list, meter)? > 0)
     }
 
     /// Returns how many documents are in a list.
     #[inline]
-    pub(crate) fn count(&self, list: &Postings, meter: &Meter) -> Result<usize> {
+    pub(crate) fn count(&self, list: &Postings, meter: &PausingMeter<'_>) -> Result<usize> {
         if self.is_whole_index() {
             return Ok(list.len());
         }
-        meter.spend(list.len())?;
-        Ok(list.docs().filter(|doc| self.has(*doc)).count())
+        let count = list.docs().inspect(|_| meter.count(1)).filter(|doc| self.has(*doc)).count();
+        Ok(meter.result().map(|()| count)?)
     }
 
     /// Returns how many numbers the documents have between the bounds of a range.
@@ -77,13 +81,14 @@ impl Corpus {
         &self,
         numbers: &Numbers,
         range: &Range,
-        meter: &Meter,
+        meter: &PausingMeter<'_>,
     ) -> Result<usize> {
         let all = numbers.count(range.min, range.max);
         if self.is_whole_index() {
             return Ok(all);
         }
-        meter.spend(all)?;
-        Ok(numbers.range(range.min, range.max).filter(|(_, doc)| self.has(*doc)).count())
+        let found = numbers.range(range.min, range.max).inspect(|_| meter.count(1));
+        let count = found.filter(|(_, doc)| self.has(*doc)).count();
+        Ok(meter.result().map(|()| count)?)
     }
 }

@@ -11,16 +11,21 @@ use super::{
     scorer::{Scorer, Scoring},
 };
 use crate::{
-    contents::{Contents, numbers::Numbers, vectors::Vectors},
+    contents::{
+        Contents,
+        numbers::Numbers,
+        vectors::{VECTORS_AHEAD, Vectors},
+    },
     error::Result,
+    pausing::PausingMeter,
     query::tree::{Proximity, Range, VectorClause},
     tables::postings::Postings,
 };
-use base::meter::Meter;
 
-/// How many documents ahead a scan prefetches vectors, and forward indexes.
-const VECTORS_AHEAD: usize = 4;
+/// How many documents ahead a scan prefetches forward indexes.
 const FORWARDS_AHEAD: usize = 8;
+/// The quickest loops count their steps after this many matches.
+const CHUNK: usize = 4096;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Match {
@@ -51,7 +56,7 @@ pub(crate) type Within<'a> = Option<&'a [Match]>;
 pub(crate) struct Evaluator<'a> {
     pub(crate) contents: &'a Contents,
     pub(crate) corpus: &'a Corpus,
-    pub(crate) meter: &'a Meter,
+    pub(crate) meter: &'a PausingMeter<'a>,
     pub(crate) scoring: Scoring<'a>,
 }
 
@@ -62,8 +67,11 @@ impl Evaluator<'_> {
         let mut matches = match &plan.operation {
             Operation::All => {
                 let mut all = self.all(within);
-                for one in &mut all {
-                    one.sum = self.scoring.of_term(one.doc, 1, 1.0);
+                for chunk in all.chunks_mut(CHUNK) {
+                    self.meter.spend(chunk.len())?;
+                    chunk
+                        .iter_mut()
+                        .for_each(|one| one.sum = self.scoring.of_term(one.doc, 1, 1.0));
                 }
                 all
             }
@@ -72,7 +80,7 @@ impl Evaluator<'_> {
             Operation::Not(plan) => {
                 let mut excluded = &self.evaluate(plan, within)?[..];
                 let mut all = self.all(within);
-                all.retain(|one| seek(&mut excluded, one.doc).is_none());
+                all.retain(|one| self.seek(&mut excluded, one.doc).is_none());
                 all
             }
             Operation::Numbers(numbers, range) => self.in_range(numbers, range, within)?,
@@ -80,7 +88,7 @@ impl Evaluator<'_> {
                 let mut found = &self.evaluate(plan, within)?[..];
                 self.all(within)
                     .into_iter()
-                    .map(|one| seek(&mut found, one.doc).unwrap_or(one))
+                    .map(|one| self.seek(&mut found, one.doc).unwrap_or(one))
                     .collect()
             }
             Operation::Or(plans) => self.unite(plans, within)?,
@@ -149,11 +157,23 @@ impl Evaluator<'_> {
     pub(crate) fn all(&self, within: Within<'_>) -> Vec<Match> {
         let mut all =
             Vec::with_capacity(within.map_or_else(|| self.contents.docs.len(), <[Match]>::len));
+        let mut add = |doc| {
+            all.push(Match::new(doc, 0.0));
+            if all.len().is_multiple_of(CHUNK) {
+                self.meter.count(CHUNK);
+            }
+        };
         match within {
-            Some(within) => all.extend(within.iter().map(|one| Match::new(one.doc, 0.0))),
-            None => all.extend(self.contents.docs.ids().map(|doc| Match::new(doc, 0.0))),
+            Some(within) => within.iter().for_each(|one| add(one.doc)),
+            None => self.contents.docs.ids().for_each(add),
         }
         all
+    }
+
+    #[inline]
+    fn seek(&self, matches: &mut &[Match], doc: u32) -> Option<Match> {
+        self.meter.count(1);
+        seek(matches, doc)
     }
 
     fn operand(&self, plan: &Plan<'_>, within: Within<'_>) -> Result<Vec<Match>> {
@@ -176,7 +196,7 @@ impl Evaluator<'_> {
             let mut fewer = self.operand(plan, Some(&matches))?;
             let mut rest = &matches[..];
             for one in &mut fewer {
-                if let Some(earlier) = seek(&mut rest, one.doc) {
+                if let Some(earlier) = self.seek(&mut rest, one.doc) {
                     one.add(earlier);
                 }
             }
@@ -222,7 +242,7 @@ impl Evaluator<'_> {
         for (at, plan) in plans.iter().enumerate() {
             matches.extend(self.operand(plan, within)?);
             if at + 1 == plans.len() || matches.len() > 2 * self.corpus.docs {
-                merge(&mut matches, |kept, other| match self.scoring.scorer {
+                merge(&mut matches, self.meter, |kept, other| match self.scoring.scorer {
                     Scorer::DisMax => kept.sum = kept.sum.max(other.sum),
                     _ => kept.add(other),
                 });
@@ -241,10 +261,9 @@ impl Evaluator<'_> {
         let mut matches = Vec::new();
         for (at, list) in lists.iter().enumerate() {
             let count = self.corpus.count(list, self.meter)?;
-            self.read_list(list, count, terms, within, &mut matches);
-            self.meter.spend(list.len())?;
+            self.read_list(list, count, terms, within, &mut matches)?;
             if at > 0 && (at + 1 == lists.len() || matches.len() > 2 * self.corpus.docs) {
-                merge(&mut matches, |_, _| {});
+                merge(&mut matches, self.meter, |_, _| {});
             }
         }
         Ok(matches)
@@ -257,13 +276,15 @@ impl Evaluator<'_> {
         terms: Option<&TextTerms>,
         mut within: Within<'_>,
         out: &mut Vec<Match>,
-    ) {
+    ) -> Result<()> {
         let idf = self.scoring.idf(count);
         out.reserve(count.min(within.map_or(usize::MAX, <[Match]>::len)));
         // The least document that may still match.
         let mut wanted = within.and_then(<[Match]>::first).map_or(0, |first| first.doc);
         while let Some(block) = list.block_from(wanted) {
+            let mut steps = 1;
             for (doc, payload) in block {
+                steps += 1;
                 if doc < wanted {
                     continue;
                 }
@@ -290,21 +311,22 @@ impl Evaluator<'_> {
                     });
                 }
             }
+            self.meter.spend(steps)?;
         }
+        Ok(())
     }
 
     fn in_range(&self, numbers: &Numbers, range: &Range, within: Within<'_>) -> Result<Vec<Match>> {
         let sum = self.scoring.of_condition();
         let docs: Vec<u32> = if let Some(within) = within {
-            self.meter.spend(within.len())?;
-            let docs = within.iter().map(|one| one.doc);
+            let docs = within.iter().inspect(|_| self.meter.count(1)).map(|one| one.doc);
             docs.filter(|doc| numbers.of(*doc).any(|number| range.contains(number))).collect()
         } else {
-            self.meter.spend(numbers.count(range.min, range.max))?;
-            let found =
-                numbers.range(range.min, range.max).filter(|(number, _)| range.contains(*number));
+            let found = numbers.range(range.min, range.max).inspect(|_| self.meter.count(1));
+            let found = found.filter(|(number, _)| range.contains(*number));
             sorted_set(found.map(|(_, doc)| doc).collect())
         };
+        self.meter.spend(docs.len())?;
         Ok(docs.into_iter().map(|doc| Match::new(doc, sum)).collect())
     }
 }
@@ -330,21 +352,33 @@ pub(crate) fn sorted_set(mut docs: Vec<u32>) -> Vec<u32> {
     docs
 }
 
-/// Merges concatenated lists. The matches of a document are combined in the order of the lists. If they are dense, an
-/// array does that in linear time.
-fn merge(matches: &mut Vec<Match>, combine: impl Fn(&mut Match, Match)) {
-    let end = matches.iter().map(|one| one.doc as usize + 1).max().unwrap_or(0);
-    if end <= matches.len() {
-        let mut by_doc = vec![Match { operands: 0, ..Match::new(0, 0.0) }; end];
-        for one in matches.drain(..) {
-            match &mut by_doc[one.doc as usize] {
-                unused @ Match { operands: 0, .. } => *unused = one,
-                kept => combine(kept, one),
+/// Merges concatenated lists. The matches of a document are combined in the order of the lists. Unless they are sparse,
+/// a bitmap of the documents gives each its place in linear time.
+fn merge(matches: &mut Vec<Match>, meter: &PausingMeter<'_>, combine: impl Fn(&mut Match, Match)) {
+    let words = matches.iter().map(|one| one.doc as usize / 64 + 1).max().unwrap_or(0);
+    if words <= matches.len() {
+        // For each 64 documents: those that match, and how many earlier ones do.
+        let (mut bitmap, mut count) = (vec![(0_u64, 0); words], 0);
+        for chunk in matches.chunks(CHUNK).inspect(|chunk| meter.count(chunk.len())) {
+            chunk.iter().for_each(|one| bitmap[one.doc as usize / 64].0 |= 1 << (one.doc % 64));
+        }
+        for (bits, before) in &mut bitmap {
+            *before = count;
+            count += bits.count_ones();
+        }
+        let mut merged = vec![Match { operands: 0, ..Match::new(0, 0.0) }; count as usize];
+        for one in matches.chunks(CHUNK).inspect(|chunk| meter.count(chunk.len())).flatten() {
+            let (bits, before) = bitmap[one.doc as usize / 64];
+            match &mut merged[(before + (bits & ((1 << (one.doc % 64)) - 1)).count_ones()) as usize]
+            {
+                unused @ Match { operands: 0, .. } => *unused = *one,
+                kept => combine(kept, *one),
             }
         }
-        return matches.extend(by_doc.into_iter().filter(|one| one.operands > 0));
+        *matches = merged;
+        return;
     }
-    matches.sort_by_key(|one| one.doc);
+    meter.sort(matches, |a, b| a.doc.cmp(&b.doc));
     matches.dedup_by(|later, kept| {
         if later.doc == kept.doc {
             combine(kept, *later);

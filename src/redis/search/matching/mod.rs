@@ -24,17 +24,17 @@ use crate::{
     document::Keyspace,
     error::{Result, ResultLimit},
     field::Flag,
+    pausing::PausingMeter,
     query::tree::{Node, Options, Query},
     rank::Rank,
 };
-use base::meter::Meter;
 
 /// What one request works on.
 pub(crate) struct Context<'a> {
     pub(crate) definition: &'a Definition,
     pub(crate) contents: &'a Contents,
     pub(crate) keyspace: &'a dyn Keyspace,
-    pub(crate) meter: &'a Meter,
+    pub(crate) meter: &'a PausingMeter<'a>,
     pub(crate) options: &'a Options<'a>,
     pub(crate) query: Query,
 }
@@ -92,7 +92,15 @@ impl<'a> Found<'a> {
             && let Structure::Vectors(vectors) = &contents.fields[clause.field].structure
         {
             let (evaluator, matching, estimate) = (&evaluator, &matching, plan.estimate);
-            let nearest = Nearest { evaluator, vectors, clause, count: *count, matching, estimate };
+            let nearest = Nearest {
+                evaluator,
+                vectors,
+                clause,
+                count: *count,
+                matching,
+                estimate,
+                exact_max: keyspace.exact_max(),
+            };
             nearest.find(within.as_deref())?.into_iter().unzip()
         } else {
             (matching(within.as_deref())?, Vec::new())
@@ -172,11 +180,18 @@ fn visible_matches(
     };
     meter.allocate_each(matches.capacity(), size_of::<Match>())?;
     if keyspace.is_restricted() {
-        matches.retain(|one| keyspace.is_visible(contents.docs.name(one.doc)));
+        matches.retain(|one| {
+            meter.count(1);
+            keyspace.is_visible(contents.docs.name(one.doc))
+        });
     }
     if !evaluator.corpus.is_whole_index() {
         // Hidden documents affect the numbers of the others, and the first match that fails decides the error.
-        matches.sort_unstable_by_key(|one| contents.docs.name(one.doc));
+        let key = |one: &Match| contents.docs.name(one.doc);
+        matches.sort_unstable_by(|a, b| {
+            meter.count(1);
+            key(a).cmp(key(b))
+        });
     }
     Ok(matches)
 }

@@ -1,23 +1,21 @@
 //! KNN: the nearest of the documents that match the rest of a query.
 //!
-//! An exact search measures the distance of every match. An approximate one measures it for the vectors with the least
-//! [bounds](Bounds), and then for all whose bound is within the distance of the farthest result. Equal bounds are
-//! treated alike, so the order of the vectors does not matter.
+//! A search of many vectors measures the distance of those with the least [`Bounds`], and then of all whose bound is
+//! within the distance of the farthest result. Equal bounds are treated alike, so the order of the vectors does not
+//! matter. Bounds from the codes make it approximate. Those from the upper halves of the vectors keep it exact.
 
 use super::evaluate::{Evaluator, Match, Within, sorted_set};
 use crate::{
-    contents::{codes::Bounds, vectors::Vectors},
+    contents::{bounds::Bounds, vectors::Vectors},
     error::Result,
     query::tree::VectorClause,
     rank::{Best, Rank},
 };
 
-/// A search is exact if at most this many documents can match.
-const EXACT_MAX: usize = 4096;
 /// Measuring a distance takes about as long as this many bounds.
 const BOUNDS_PER_DISTANCE: usize = 32;
-/// The least number of matches that an approximate search measures first.
-const CANDIDATES_MIN: usize = 32;
+/// A search by bounds first measures at least this part of `exact_max`, which is 32 matches.
+const CANDIDATES_PART: usize = 128;
 /// If too few candidates match, the next round has this many times as many.
 const WIDENING: usize = 8;
 
@@ -30,6 +28,8 @@ pub(super) struct Nearest<'a> {
     pub(super) matching: &'a dyn Fn(Within<'_>) -> Result<Vec<Match>>,
     /// An upper bound for the number of its matches.
     pub(super) estimate: usize,
+    /// See [`Keyspace::exact_max`](crate::Keyspace::exact_max).
+    pub(super) exact_max: usize,
 }
 
 impl Nearest<'_> {
@@ -37,26 +37,36 @@ impl Nearest<'_> {
     pub(super) fn find(&self, within: Within<'_>) -> Result<Vec<(Match, f64)>> {
         let (docs, len) = (self.evaluator.corpus.docs, self.vectors.len());
         let estimate = self.estimate.min(docs).min(len);
-        let wanted = self.count.saturating_mul(2).max(self.clause.ef_runtime).max(CANDIDATES_MIN);
-        let candidates = wanted.saturating_mul(docs) / self.estimate.clamp(1, docs.max(1));
-        let is_large = estimate > EXACT_MAX.max(len / BOUNDS_PER_DISTANCE) && candidates < len / 2;
-        if within.is_none()
-            && is_large
-            && self.count > 0
-            && let Some(codes) = &self.vectors.codes
+        let candidates = |wanted: usize| {
+            let wanted =
+                self.count.saturating_mul(2).max(wanted).max(self.exact_max / CANDIDATES_PART);
+            Some(wanted.saturating_mul(docs) / self.estimate.clamp(1, docs.max(1)))
+                .filter(|it| *it < len / 2)
+        };
+        if within.is_some()
+            || self.count == 0
+            || estimate <= self.exact_max.max(len / BOUNDS_PER_DISTANCE)
         {
-            let meter = self.evaluator.meter;
-            // The bounds, the least of them, and the documents of those.
-            meter.allocate_each(len, 3 * size_of::<f32>())?;
-            meter.spend(len * (1 + self.vectors.space.dimensions / 1024))?;
-            if let Some(bounds) = codes.bounds(&self.clause.origin) {
-                return self.approximate(&bounds, candidates);
-            }
+            return self.exact(within);
         }
-        self.exact(within)
+        let (meter, origin) = (self.evaluator.meter, &self.clause.origin);
+        // The bounds, the least of them, and the documents of those.
+        meter.allocate_each(len, 3 * size_of::<f32>())?;
+        if let Some((codes, candidates)) =
+            self.vectors.codes.as_ref().zip(candidates(self.clause.ef_runtime))
+            && let Some(bounds) = codes.bounds(origin, meter)
+        {
+            return self.by_bounds(&bounds, candidates);
+        }
+        if let Some(candidates) = candidates(0).filter(|_| estimate > len / 2)
+            && let Some(bounds) = self.vectors.lower_bounds(origin, meter)
+        {
+            return self.by_bounds(&bounds, candidates);
+        }
+        self.exact(None)
     }
 
-    fn approximate(&self, bounds: &Bounds, mut candidates: usize) -> Result<Vec<(Match, f64)>> {
+    fn by_bounds(&self, bounds: &Bounds, mut candidates: usize) -> Result<Vec<(Match, f64)>> {
         while candidates < self.vectors.len() {
             let limit = bounds.nth_least(candidates);
             let nearest = self.up_to(bounds, limit)?;
@@ -85,7 +95,7 @@ impl Nearest<'_> {
         let (matches, docs) = ((self.matching)(within)?, &self.evaluator.contents.docs);
         let size = Best::memory(self.count, matches.len()) + 2 * size_of_val(&matches[..]);
         self.evaluator.meter.check_size(size)?;
-        let (mut best, mut seen) = (Best::new(self.count, false), Vec::new());
+        let (mut best, mut seen) = (Best::new(self.count, false, self.evaluator.meter), Vec::new());
         if self.count > 0 {
             self.evaluator.scan(self.vectors, self.clause, &matches, &mut |one, distance| {
                 best.offer(Rank::new(seen.len(), docs.name(one.doc), distance));

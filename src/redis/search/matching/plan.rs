@@ -8,11 +8,11 @@ use crate::{
     contents::{Contents, Structure, numbers::Numbers, terms::Terms, vectors::Vectors},
     error::{Result, at_most},
     limits::EXPANSIONS_MAX,
+    pausing::PausingMeter,
     query::tree::{Node, Proximity, Range, VectorClause},
     tables::postings::Postings,
     text::{Language, Pattern, STEM_MARK},
 };
-use base::meter::Meter;
 
 #[derive(Debug)]
 pub(crate) struct Plan<'a> {
@@ -47,7 +47,7 @@ pub(crate) struct TextTerms {
 pub(crate) struct Planner<'a, 'c> {
     pub(crate) contents: &'a Contents,
     pub(crate) corpus: &'c Corpus,
-    pub(crate) meter: &'a Meter,
+    pub(crate) meter: &'a PausingMeter<'a>,
     pub(crate) ranges: &'a [VectorClause],
     pub(crate) language: Language,
     /// The TEXT fields without NOSTEM.
@@ -133,7 +133,11 @@ impl<'a> Planner<'a, '_> {
         if pattern == Pattern::Exact {
             ids.extend(terms.dictionary.find(text));
         } else {
-            for id in terms.starting_with(pattern.fixed_start(text)) {
+            let candidates: &mut dyn Iterator<Item = u32> = match pattern {
+                Pattern::Fuzzy(distance) if fields.is_some() => &mut terms.near(text, distance),
+                _ => &mut terms.starting_with(pattern.fixed_start(text)),
+            };
+            for id in candidates {
                 let term = terms.dictionary.name(id);
                 self.meter.spend(1 + term.len() * text.len() / 16)?;
                 let is_word = term.first().is_some_and(|first| *first != STEM_MARK);

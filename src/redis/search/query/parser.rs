@@ -16,12 +16,12 @@ use crate::{
     error::{Result, at_most, fault, shown},
     field::Flag,
     limits::{FIELDS_MAX, NESTING_MAX, PATTERN_SIZE_MAX},
-    text::{Pattern, for_each_word, is_word_byte, lowercase, number_size, unescape},
+    text::{
+        FUZZY_DISTANCE_MAX, Pattern, for_each_word, is_word_byte, lowercase, number_size, unescape,
+    },
     value::{parse_count, parse_number},
     words::keyword,
 };
-
-const FUZZY_DISTANCE_MAX: usize = 3;
 
 /// Without DIALECT, a query is of dialect 1 unless only dialect 2 can parse it.
 pub(crate) fn parse(definition: &Definition, options: &Options<'_>) -> Result<Query> {

@@ -53,10 +53,43 @@ impl<T> Sorted<T> {
         })
     }
 
+    /// Iterates over the elements, but leaves out runs of them. `run_of` returns a test for the run that begins with an
+    /// element, of which only that one is visited.
+    pub(crate) fn skipping<F: Fn(&T) -> bool>(
+        &self,
+        run_of: impl Fn(&T) -> F,
+    ) -> impl Iterator<Item = &T> {
+        let (mut rest, mut blocks) = (&[][..], &self.blocks[..]);
+        std::iter::from_fn(move || {
+            if rest.is_empty() {
+                rest = blocks.split_off_first()?;
+            }
+            let element = rest.split_off_first()?;
+            let is_in_run = run_of(element);
+            skip_run(&mut rest, &is_in_run);
+            if rest.is_empty() {
+                skip_run(&mut blocks, |block| block.last().is_some_and(&is_in_run));
+                rest = blocks.split_off_first().map_or(&[], Vec::as_slice);
+                skip_run(&mut rest, &is_in_run);
+            }
+            Some(element)
+        })
+    }
+
     /// Returns the block of a position, and the offset in it.
     fn find(&self, is_before: &dyn Fn(&T) -> bool) -> (usize, usize) {
         let Some((_, others)) = self.blocks.split_last() else { return (0, 0) };
         let at = others.partition_point(|block| block.last().is_some_and(is_before));
         (at, self.blocks[at].partition_point(is_before))
     }
+}
+
+/// Skips the leading items that pass a test, in growing steps. No later item may pass it.
+fn skip_run<T>(items: &mut &[T], is_in_run: impl Fn(&T) -> bool) {
+    let mut step = 1;
+    while items.get(step - 1).is_some_and(&is_in_run) {
+        *items = &items[step..];
+        step *= 2;
+    }
+    *items = &items[items[..items.len().min(step - 1)].partition_point(is_in_run)..];
 }

@@ -104,5 +104,12 @@ fn zero_undefined_and_equal_vectors_give_the_exact_result() {
             let [exact, near] = ["flat $v", "hnsw $v"].map(|it| search(server, "*", it, query).0);
             assert_eq!(near, exact, "{metric} {:?}", &query[..4]);
         }
+        // The search of a restricted user measures every vector.
+        let query = &vector(rng, 0.0);
+        let [exact, near] = ["flat $v", "hnsw $v"].map(|it| search(server, "*", it, query));
+        server.readable = Some(&|_| true);
+        let measured = search(server, "*", "flat $v", query);
+        assert_eq!(measured.0, exact.0, "{metric}");
+        assert!(near.1 < 2 * DOCUMENTS, "{metric}: {} steps", near.1);
     }
 }

@@ -4,6 +4,7 @@ mod approximate;
 mod differential;
 mod examples;
 mod fuzzing;
+mod fuzzy;
 mod generate;
 mod hidden;
 mod properties;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_search::{DroppedIndex, Index, Part};
+use quorate_search::{Index, Part};
 
 use crate::{
     fuzzing,
@@ -136,7 +136,7 @@ fn damaged_input_never_panics() {
 #[test]
 fn a_dropped_index_is_freed_in_a_number_of_steps_that_grows_with_it() {
     let steps = |seed| {
-        let mut dropped = DroppedIndex::new(with_history(seed).1.index);
+        let mut dropped = with_history(seed).1.index;
         (1..100).find(|_| !dropped.free_some()).expect("an end")
     };
     assert_eq!(steps(2), 1);

@@ -9,7 +9,7 @@ use base::{
 };
 use quorate_search::{
     Client, Cursors, Definition, Document, Error, HashFields, Index, KeyTest, Keyspace, Part,
-    Progress, Update, Work, answer,
+    Paths, PausingMeter, Progress, Update, Work, answer,
 };
 
 pub(crate) type Request = Vec<Vec<u8>>;
@@ -83,8 +83,8 @@ impl Server {
 
     pub(crate) fn parts(&self, request: &Request) -> Result<Vec<Part>, Error> {
         let part = |shard| {
-            let part =
-                self.index.run(workspace(request).pushed(), &View { server: self, shard }, 1.0)?;
+            let view = View { server: self, shard, meter: PausingMeter::never(&self.meter) };
+            let part = self.index.run(workspace(request).pushed(), &view, 1.0)?;
             Ok(if shard == 0 {
                 part
             } else {
@@ -144,6 +144,7 @@ impl HashFields for Pairs {
 struct View<'a> {
     server: &'a Server,
     shard: u8,
+    meter: PausingMeter<'a>,
 }
 
 impl Keyspace for View<'_> {
@@ -159,14 +160,14 @@ impl Keyspace for View<'_> {
         self.server.readable
     }
 
-    fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>)) {
+    fn read(&self, key: &[u8], _: Paths<'_>, visit: &mut dyn FnMut(Document<'_>)) {
         assert!(self.is_visible(key), "an invisible key is read");
         assert!(self.readable_keys().is_none_or(|allows| allows(key)), "a hidden key is read");
         visit(self.server.documents[key].document());
     }
 
-    fn meter(&self) -> &Meter {
-        &self.server.meter
+    fn meter(&self) -> &PausingMeter<'_> {
+        &self.meter
     }
 
     fn size_max(&self) -> usize {

@@ -81,6 +81,26 @@ impl Tree {
         if let Node::Leaf(leaf) = &self.root { Some(leaf.bytes()) } else { None }
     }
 
+    /// Returns the leaf for [`Sequence::at_offset`](super::Sequence::at_offset), with the rank and the offset of its
+    /// first element.
+    pub(super) fn leaf_at_offset(&self, offset: usize) -> Option<(Pack<'_>, usize, usize)> {
+        let (mut node, mut first, mut before) = (&self.root, 0, 0);
+        loop {
+            let children = match node {
+                Node::Branch(children, _) => children,
+                Node::Leaf(leaf) => return Some((leaf.pack(), first, before)),
+            };
+            let at = (0..children.len()).find(|at| {
+                let bytes =
+                    children[*at].node.size() - 2 * (children[*at].end - start(children, *at));
+                let is_inside = offset < before + bytes;
+                before += if is_inside { 0 } else { bytes };
+                is_inside
+            })?;
+            (node, first) = (&children[at].node, first + start(children, at));
+        }
+    }
+
     /// Returns the leaf that contains `rank`, and the rank of the leaf's first element.
     #[inline]
     pub(super) fn leaf(&self, rank: usize) -> (Pack<'_>, usize) {

@@ -56,6 +56,22 @@ impl<'a> Sequence<'a> {
         Some(leaf.get(rank - first))
     }
 
+    /// Returns the element that has the byte at `offset` if all are concatenated, with its rank and its own offset.
+    #[must_use]
+    pub fn at_offset(self, offset: usize) -> Option<(usize, usize, &'a [u8])> {
+        let (pack, first, mut start) = match self {
+            Self::Packed(pack) => (pack, 0, 0),
+            Self::Tree(tree) => tree.leaf_at_offset(offset)?,
+        };
+        for at in 0..pack.len() {
+            if offset < start + pack.get(at).len() {
+                return Some((first + at, start, pack.get(at)));
+            }
+            start += pack.get(at).len();
+        }
+        None
+    }
+
     /// Returns how many elements are less than `probe`. The elements must be sorted bytewise.
     #[inline]
     #[must_use]

@@ -60,7 +60,10 @@ pub use following::{
     STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
 };
 pub use in_flight::InFlight;
-pub use indexes::{ChangedKeys, IndexLimits, IndexState, Indexes, LocalIndex, Pace, Scan};
+pub use indexes::{
+    Answer, ChangedKeys, Ended, Host, IndexLimits, IndexState, Indexes, LocalIndex, Pace, Scan,
+    Searches, Slice, Ticket,
+};
 pub use large::LargeChange;
 pub use libraries::{
     LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX, Libraries, Library, LibraryFunction, ScriptFlags,

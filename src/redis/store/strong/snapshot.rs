@@ -305,6 +305,7 @@ impl Snapshot {
             && let Some(SharedKey(shared)) = self.take_shared()
         {
             match shared {
+                SharedValue::Copy(..) => unreachable!("a snapshot shares only large keys"),
                 SharedValue::String(db, large) => taken += show(db, large.record()),
                 SharedValue::Tree(unfolding) => {
                     let (db, record) = unfolding.record();

@@ -11,7 +11,7 @@ use crate::{
     large::Large,
     sequence::{Pack, Sequence},
 };
-use base::record::Record;
+use base::record::{Encoded, Record};
 
 #[derive(Clone, Copy, Debug)]
 pub struct WholeKey<'a> {
@@ -22,12 +22,14 @@ pub struct WholeKey<'a> {
     pub collection: Option<Collection<'a>>,
 }
 
-/// A large key of a snapshot. It shares its memory with the tables, whose later changes don't affect it.
+/// A key that later changes of the tables don't affect. Unless it is small, it shares its memory with them.
 #[derive(Clone, Debug)]
 pub struct SharedKey(pub(super) SharedValue);
 
 #[derive(Clone, Debug)]
 pub(super) enum SharedValue {
+    /// An encoded record.
+    Copy(StrongDb, Box<[u8]>),
     String(StrongDb, Large),
     Tree(Unfolding),
 }
@@ -49,6 +51,9 @@ impl SharedKey {
     #[must_use]
     pub fn get(&self) -> WholeKey<'_> {
         match &self.0 {
+            SharedValue::Copy(db, bytes) => {
+                WholeKey::inline(*db, Encoded::at_start_of(bytes).record())
+            }
             SharedValue::String(db, large) => WholeKey::inline(*db, large.record()),
             SharedValue::Tree(unfolding) => {
                 let ((db, record), elements) =

@@ -197,6 +197,10 @@ fn retry(session: &mut Session) {
     {
         refuse_suspect(session);
     } else {
+        if batch.writes_in_slices() {
+            // The leader's message that the command has begun may have been lost.
+            session.save_block_state(&[]);
+        }
         reached(Hook::RunAgain);
         session.restart();
     }
@@ -219,6 +223,11 @@ fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
         Attempt::Logged(_) if batch.may_write() => (batch.first + session.replies.len(), true),
         Attempt::Sent { .. } if batch.may_write() => {
             (batch.requests.len(), !(batch.blocks && planted(Mutant::WaitEndedAlone)))
+        }
+        _ if batch.writes_in_slices()
+            && session.block.as_ref().is_some_and(|it| it.saved.is_some()) =>
+        {
+            (batch.requests.len(), true)
         }
         _ if matches!(batch.class, Class::Keys | Class::Scan) && !session.has_waited => {
             // Answer from this node's local data instead.

@@ -20,7 +20,7 @@ use base::{
     time::{Instant, Millis},
 };
 use data::{
-    command::{Subscribe, may_block, spec::Scope},
+    command::{Subscribe, may_block, search::deletes_documents, spec::Scope},
     store::strong::Tables,
     tx::{Excerpt, Extent, Listing, Replies, Requests, awaits_index},
 };
@@ -232,6 +232,13 @@ pub(crate) struct Session {
 }
 
 impl Submission<'_> {
+    /// Whether the request may block: on a key, or between the slices of FT.DROPINDEX.
+    #[inline(always)]
+    fn blocks(&self) -> bool {
+        may_block(self.called, self.args)
+            || (self.called.keys.is_empty() && deletes_documents(self.called, self.args))
+    }
+
     #[inline(always)]
     fn class(&self) -> Class {
         let may_write = self.may_write;
@@ -272,7 +279,7 @@ impl Batch {
             || (!request.scripts.is_empty() && self.requests.scripts_size() >= BATCH_SIZE_MAX);
         if is_full
             || self.blocks
-            || may_block(request.called, request.args)
+            || request.blocks()
             || (self.after, request.after) != (After::Nothing, After::Nothing)
             || !self.requests.context.is(request.context)
         {
@@ -303,6 +310,11 @@ impl Batch {
     /// Whether any of the unanswered requests can change a key.
     pub(crate) fn may_write(&self) -> bool {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))
+    }
+
+    /// Whether the batch may write in several entries, so that a part of it can be committed without the rest.
+    pub(crate) fn writes_in_slices(&self) -> bool {
+        self.blocks && deletes_documents(self.requests.called(0), self.requests.args(0))
     }
 
     /// Whether some requests may write, but probably none does.
@@ -367,8 +379,7 @@ impl Session {
     }
 
     fn begin_batch(&mut self, request: &Submission<'_>) {
-        let (context, after, blocks) =
-            (request.context.clone(), request.after, may_block(request.called, request.args));
+        let (context, after, blocks) = (request.context.clone(), request.after, request.blocks());
         self.batches.push_back(match self.spare.take() {
             Some(mut spare) => {
                 spare.requests.context = context;
@@ -420,9 +431,12 @@ impl Session {
         Some(batch.class)
     }
 
-    /// Whether the first batch needs a search index that is behind the keys of this node.
+    /// Whether the first batch waits for its paused search, or for an index that is behind the keys of this node.
     pub(crate) fn awaits_index(&self, tables: &Tables) -> bool {
         let Some(Batch { requests, first, .. }) = self.batches.front() else { return false };
+        if let Some(is_running) = requests.search.is_running(*first, tables) {
+            return is_running;
+        }
         self.index_endings == Some(tables.indexes().endings())
             || (*first..requests.len()).any(|at| awaits_index(requests, at, tables))
     }

@@ -347,6 +347,9 @@ impl Engine {
             // Entries may have been applied since the turn began.
             headroom.take(turn.tables.memory() as i64, 0);
         }
+        if let Some(leader) = &mut self.leader {
+            leader.inbox.follow_searches(turn.tables);
+        }
         let queued = self.sessions.queued().len();
         let has_requests = queued > 0 || self.has_remote_jobs();
         if has_requests && !self.log.allowance.holds_attempts {
@@ -537,10 +540,12 @@ impl Engine {
         if job.requests(&self.sessions).is_some_and(|(requests, _)| requests.has_flush()) {
             self.log.propose(turn.tables);
         }
-        if let Some(wait) = self.run_watched(turn, &job, budget)
-            && let Some(leader) = &mut self.leader
-        {
-            leader.block(job, wait, &mut self.sessions, &mut self.post, turn);
+        match (self.run_watched(turn, &job, budget), &mut self.leader) {
+            (Some(wait), Some(leader)) => {
+                leader.block(job, wait, &mut self.sessions, &mut self.post, turn);
+            }
+            (None, Some(leader)) => leader.inbox.keep_if_searching(job, turn.tables),
+            (_, None) => {}
         }
         if self.log.is_entry_full() {
             self.log.propose(turn.tables);
@@ -615,7 +620,7 @@ impl Engine {
         };
 
         // A follower learns from notes without a reply that this shard does not serve its first request.
-        let is_refused = stop == Stop::Elsewhere || (stop == Stop::Indexing && is_relayed);
+        let is_refused = job.is_refused(stop, turn.tables);
         if let (Stop::Indexing, ReplyPath::Client(client), true) = (stop, &path, replies.is_empty())
         {
             self.sessions.open(*client).on_stopped_by_index(turn.tables);

@@ -267,7 +267,12 @@ impl Engine {
         self.sessions.advance(turn, &self.log, &mut self.lua);
         self.sessions.follow_leader(&self.log, &mut self.post);
         self.send_messages(turn);
-        self.indexing_due = search::run_turn(turn.tables, turn.now, self.log.limits.index_slice());
+        self.indexing_due = search::run_turn(
+            turn.tables,
+            turn.now,
+            self.log.limits.index_slice(),
+            (turn.clock, turn.limits.work_size_max),
+        );
 
         // Everything that reads the committed entries must do so before Raft drops them from memory.
         let committed = self.log.committed().index;
@@ -332,6 +337,10 @@ impl Engine {
                 && deposed
                     .failover_at
                     .is_some_and(|at| self.log.now < at + self.log.timing.request);
+            // These searches may have seen uncommitted writes, or have missed those of the next leader.
+            if !planted(Mutant::SearchOutlivesTerm) {
+                tables.cancel_searches();
+            }
             deposed.moves.departures.fail();
             deposed.moves.departures.end(&mut self.shard, tables);
         }
@@ -681,10 +690,12 @@ impl Engine {
     }
 
     /// Whether the requests of other shards should wait, although nothing is committed: a slow commit is getting
-    /// closer, or a majority is holding an election.
+    /// closer, one of their searches is running, or a majority is holding an election.
     pub fn is_held_up(&self) -> bool {
         let (now, timing) = (self.log.now, &self.log.timing);
-        self.progress.is_recent(now, timing) || self.election_deadline().is_some_and(|at| now < at)
+        self.progress.is_recent(now, timing)
+            || self.leader.as_ref().is_some_and(|leader| leader.inbox.has_searches())
+            || self.election_deadline().is_some_and(|at| now < at)
     }
 
     /// If a majority is holding an election, returns until when it is worth waiting for.

@@ -90,8 +90,12 @@ impl BlockedClients {
                 Some(number) => (number, false),
                 None if self.rechecks.first().is_some_and(|(at, _)| *at <= now) => {
                     let (_, number) = self.rechecks.pop_first()?;
-                    self.queues.recheck(&self.all.get(&number)?.wait, tables);
-                    continue;
+                    let wait = &self.all.get(&number)?.wait;
+                    if !wait.is_between_slices() {
+                        self.queues.recheck(wait, tables);
+                        continue;
+                    }
+                    (number, false)
                 }
                 None if self.timeouts.first()?.0 <= now => (self.timeouts.pop_first()?.1, true),
                 None => return None,
@@ -110,9 +114,12 @@ impl BlockedClients {
 
     /// Returns a job that is still blocked to its original position in the queue. `wait` is the result of its latest
     /// run, at `now`.
-    pub(crate) fn put_back(&mut self, job: Job, wait: &Wait, now: Instant) {
+    pub(crate) fn put_back(&mut self, mut job: Job, wait: &Wait, now: Instant) {
         let Some(&number) = self.numbers.get(&job.id()) else { return };
         let Some(blocked) = self.all.get_mut(&number) else { return };
+        if let Some(block) = job.block.as_mut().filter(|_| wait.is_between_slices()) {
+            block.saved = Some(wait.state.clone());
+        }
         blocked.job = Some(job);
         if let Some(at) = blocked.recheck_at {
             self.rechecks.remove(&(at, number));
@@ -148,6 +155,11 @@ impl BlockedClients {
     /// longer be allowed in one request.
     pub(crate) fn on_new_shard_state(&mut self) {
         self.queues.again = self.all.keys().copied().collect();
+    }
+
+    /// Returns the state with which a command has blocked.
+    pub(crate) fn first_state(&self, id: JobId) -> Option<&[u8]> {
+        Some(&self.all.get(self.numbers.get(&id)?)?.wait.state)
     }
 
     /// Handles a blocked command that its node has resent, because its link is back or, with `ends`, because it must

@@ -15,7 +15,7 @@ use base::{
     probe::{Mutant, planted},
     record::NodeId,
 };
-use data::{acl::User, tx::Requests};
+use data::{acl::User, store::strong::Tables, tx::Requests};
 use raft::Index;
 
 /// Maximum bytes of queued requests: four of the largest. Nodes stop reading from their clients long before that.
@@ -28,6 +28,8 @@ const USERS_MAX: usize = 16;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Inbox {
     waiting: VecDeque<Job>,
+    /// The batches whose first request waits for its paused search.
+    searching: Vec<Job>,
     size: usize,
     /// For each member, the incarnation and number of the last batch that was accepted.
     taken: BTreeMap<NodeId, (u64, u64)>,
@@ -94,11 +96,34 @@ impl Inbox {
     }
 
     pub(crate) fn remove_if(&mut self, is_gone: impl Fn(&Job) -> bool) {
-        self.waiting.retain(|job| {
+        let mut stays = |job: &Job| {
             let is_gone = is_gone(job);
             self.size -= if is_gone { size_of_job(job) } else { 0 };
             !is_gone
-        });
+        };
+        self.waiting.retain(&mut stays);
+        self.searching.retain(stays);
+    }
+
+    /// Keeps a batch that has stopped until its search has ended. Drops any other.
+    #[inline]
+    pub(crate) fn keep_if_searching(&mut self, job: Job, tables: &Tables) {
+        if job.is_searching(tables) {
+            self.size += size_of_job(&job);
+            self.searching.push(job);
+        }
+    }
+
+    /// Queues the batches whose searches have ended.
+    #[inline]
+    pub(crate) fn follow_searches(&mut self, tables: &Tables) {
+        if self.has_searches() {
+            self.waiting.extend(self.searching.extract_if(.., |job| !job.is_searching(tables)));
+        }
+    }
+
+    pub(crate) const fn has_searches(&self) -> bool {
+        !self.searching.is_empty()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -8,7 +8,10 @@ use crate::{
     request_id::RequestId,
 };
 use base::record::NodeId;
-use data::tx::{Replies, Requests};
+use data::{
+    store::strong::Tables,
+    tx::{Replies, Requests, Stop},
+};
 use net::LinkId;
 
 /// A batch that a leader has yet to run, or that is blocked.
@@ -91,6 +94,20 @@ impl Job {
             Source::Client(_) => None,
             Source::Remote { requests, .. } => Some(requests),
         }
+    }
+
+    /// Whether this is a batch of another node whose first request waits for its paused search.
+    #[inline]
+    pub(crate) fn is_searching(&self, tables: &Tables) -> bool {
+        self.remote_requests().is_some_and(|it| it.search.is_running(0, tables) == Some(true))
+    }
+
+    /// Whether a batch that has stopped must be sent again: to another shard, or by another shard's node later.
+    #[inline]
+    pub(crate) fn is_refused(&self, stop: Stop, tables: &Tables) -> bool {
+        let is_relayed = matches!(self.id(), JobId::Remote(id) if id.follower().is_none());
+        stop == Stop::Elsewhere
+            || (stop == Stop::Indexing && is_relayed && !self.is_searching(tables))
     }
 
     /// Makes a blocking command reply as if it had timed out, unless it finds what it waits for.

@@ -114,8 +114,8 @@ impl Leader {
         post: &mut Post,
         tables: &Tables,
     ) {
+        let saved = self.blocked.first_state(JobId::Remote(id)).map(<[u8]>::to_vec);
         let blocked = self.blocked.renew(JobId::Remote(id), ends, tables);
-        let saved = blocked.as_ref().and_then(|job| job.block.as_ref()?.saved.clone());
         let Some(job) = blocked.or_else(|| self.inbox.find(JobId::Remote(id))) else { return };
         if let Source::Remote { is_behind: was_behind, .. } = &mut job.source {
             *was_behind |= is_behind;

@@ -9,7 +9,8 @@ const NAME_LEN_MAX: usize = 64;
 
 pub(super) fn building_problem(node: &Node) -> Option<(Kind, String)> {
     let tables = node.tables();
-    let behind = tables.indexes().all.iter().filter(|index| index.is_behind());
+    let behind =
+        tables.indexes().all.iter().filter(|index| index.is_behind() && !index.is_frozen());
     let names = names_of(behind.clone())?;
     let percent = behind.map(|index| (100.0 * index.progress(tables.slots())) as u32).min()?;
     let text = format!(

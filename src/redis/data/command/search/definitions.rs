@@ -1,6 +1,9 @@
 //! The commands that create, change, drop and list the definitions of indexes.
 
-use super::{members, rights};
+use super::{
+    members::{self, Members},
+    rights,
+};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -65,8 +68,13 @@ pub(super) fn drop_index<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
         return already_done(args, UNKNOWN, reply);
     };
     rights::check_change(tx, args, &definition)?;
-    let keys = if deletes { members::keys_of(tx, &definition)? } else { Vec::new() };
-    tx.drop_index(definition.name(), &keys);
+    let none = Members { keys: Vec::new(), rest: None };
+    let Members { keys, rest } = if deletes { members::find(tx, &definition)? } else { none };
+    tx.drop_index(definition.name(), &keys, rest.is_none());
+    if let Some(state) = rest {
+        tx.run_again(state);
+        return Ok(());
+    }
     reply.ok();
     Ok(())
 }

@@ -3,28 +3,30 @@
 use std::num::NonZeroU64;
 
 use crate::command::types::{hashes, json::with_document};
-use base::record::Record;
-use search::{Definition, Document, HashFields};
-use store::strong::{Collection, Kind, StrongDb, Tables, deadline_of};
+use base::{meter::Meter, record::Record};
+use search::{Definition, Document, HashFields, Paths};
+use store::strong::{Collection, Kind, StrongDb, Tables, WholeKey, deadline_of};
 
 pub(super) fn kind_of(definition: &Definition) -> Kind {
     if definition.is_on_json() { Kind::Json } else { Kind::Hash }
 }
 
-/// Passes a record to `visit` if it is a document of this kind at `wall_ms`. Expired fields are left out.
+/// Passes a key to `visit` if it is a document of this kind at `wall_ms`. Expired fields are left out. Of a
+/// large JSON document, what `paths` need is copied, and charged to `meter` meanwhile.
 pub(super) fn read(
-    tables: &Tables,
-    record: Record<'_>,
+    WholeKey { record, collection, .. }: WholeKey<'_>,
     kind: Kind,
     wall_ms: u64,
+    (paths, meter): (Paths<'_>, &Meter),
     visit: &mut dyn FnMut(Document<'_>),
 ) {
-    let Some(collection) = tables.whole(StrongDb::FIRST, record).collection else { return };
+    let Some(collection) = collection else { return };
     if collection.head.kind != kind || record.visible(wall_ms).is_none() {
         return;
     }
     if kind == Kind::Json {
-        return with_document(collection, |root| visit(Document::Json(root)));
+        let paths = if collection.elements.len() > 1 { paths() } else { Vec::new() };
+        return with_document(collection, &paths, meter, |root| visit(Document::Json(root)));
     }
     let hash = without_expired_fields(collection, wall_ms);
     if !hashes::is_empty(hash) {

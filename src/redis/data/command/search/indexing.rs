@@ -2,18 +2,19 @@
 //!
 //! The end of each turn works on all indexes, and a query on its own. Only the end of a turn lets an index fail.
 
-use std::sync::Arc;
+use std::{rc::Rc, sync::Arc};
 
 use super::documents::{kind_of, next_expiry, read};
 use base::{
+    meter::Meter,
     probe::{Mutant, planted},
-    time::{Earliest, Instant, Now},
+    time::{Clock, Earliest, Instant, Now},
 };
 use search::{Definition, Progress, Update, Work};
 use store::{
     PageCursor,
     strong::{
-        ChangedKeys, IndexState, Indexes, Kind, LocalIndex, Pace, Scan, StrongDb, Tables,
+        ChangedKeys, IndexState, Indexes, Kind, LocalIndex, Pace, Scan, Slice, StrongDb, Tables,
         deadline_of, stored_size,
     },
 };
@@ -27,13 +28,20 @@ const COPIED_PER_STEP: usize = 16;
 /// A scan finds at most this many keys before they are indexed.
 const FOUND_MAX: usize = 64;
 
-/// Runs the indexing of one turn. `slice` is `Limits::index_slice`. Returns when the next turn should follow.
+/// Runs the paused searches and the indexing of one turn. `slice` is `Limits::index_slice`, and `size_left` what a
+/// request may allocate. Returns when the next turn should follow.
 #[inline]
-pub fn run_turn(tables: &mut Tables, now: Now, slice: usize) -> Option<Instant> {
+pub fn run_turn(
+    tables: &mut Tables,
+    now: Now,
+    slice: usize,
+    (clock, size_left): (Option<Clock>, usize),
+) -> Option<Instant> {
     if !tables.cursors.is_empty() {
         tables.cursors.expire(now.wall_ms);
     }
-    if tables.indexes().has_work() { update_all(tables, now, slice) } else { None }
+    let of_searches = Slice { steps: Pace::search_steps(slice), clock, size_left };
+    if tables.indexes().has_work() { update_all(tables, now, slice, of_searches) } else { None }
 }
 
 /// Indexes the changed keys with the steps that they have earned, in all but the costly indexes.
@@ -76,15 +84,20 @@ pub(super) struct Preparation {
     pub(super) skips_rest: bool,
 }
 
-fn update_all(tables: &mut Tables, now: Now, slice: usize) -> Option<Instant> {
+fn update_all(tables: &mut Tables, now: Now, slice: usize, of_searches: Slice) -> Option<Instant> {
     let mut due = Earliest::NONE;
     tables.update_indexes(|tables, indexes| {
+        run_searches(tables, indexes, of_searches);
         let rests_until = indexes.pace.update_rest(now.mono);
         let work = budget(tables, indexes, slice, 1);
         let mut indexer = Indexer { tables, indexes, wall_ms: now.wall_ms, work, scans: false };
         indexer.indexes.pace.next_for_changes =
             indexer.update_each(indexer.indexes.pace.next_for_changes);
         indexer.indexes.pace.on_spent(&indexer.work);
+        // A frozen index would spend all that its keys have earned in one turn.
+        if indexer.indexes.all.iter().any(LocalIndex::is_frozen) {
+            indexer.indexes.pace.on_caught_up();
+        }
 
         // What was dropped must be freed before more is built, because it no longer counts as memory.
         let is_freeing = indexer.indexes.free_some();
@@ -103,7 +116,7 @@ fn update_all(tables: &mut Tables, now: Now, slice: usize) -> Option<Instant> {
         // The rest after an overrun begins with the next turn, whose time includes the overrun.
         due.maybe(rests_until.or_else(|| indexes.pace.rests().then_some(now.mono)));
         // Requests may be waiting for an index that has ended.
-        if indexes.take_new_ending() || is_freeing {
+        if indexes.take_new_ending() || is_freeing || indexes.searches.running() > 0 {
             due.maybe(Some(now.mono));
         }
         for index in indexes.all.iter().filter(|index| index.is_behind()) {
@@ -113,6 +126,21 @@ fn update_all(tables: &mut Tables, now: Now, slice: usize) -> Option<Instant> {
         }
     });
     due.get()
+}
+
+/// Runs the paused searches for a slice. Those of a frozen index run to their ends if it might otherwise have no room
+/// for the keys that it is behind.
+fn run_searches(tables: &Tables, indexes: &mut Indexes, slice: Slice) {
+    let running = indexes.searches.running();
+    indexes.searches.run(tables, slice);
+    for at in 0..indexes.all.len() {
+        if indexes.is_frozen_too_long(at, tables.memory()) {
+            indexes.searches.finish(tables, &indexes.all[at].contents, slice);
+        }
+    }
+    if indexes.searches.running() < running {
+        indexes.on_ending();
+    }
 }
 
 /// Returns the budget for the changed keys, after adding what the latest have earned.
@@ -170,6 +198,9 @@ impl Indexer<'_> {
         }
         index.updated_ms = self.wall_ms;
         let keys = Keys { tables: self.tables, changed, wall_ms: self.wall_ms, scans: self.scans };
+        if index.contents.is_shared() {
+            return keys.freeze(index);
+        }
         let works = !((rests && index.is_costly) || self.work.is_spent());
         let no_work = &mut Work::new(0, 0);
         let progress = keys.update(index, if works { &mut self.work } else { no_work }, room);
@@ -206,7 +237,7 @@ impl Keys<'_> {
             .take_if(|(key, _)| self.changed.has_since(index.position, key))
             .is_some()
         {
-            index.contents.abandon();
+            index.contents.get_mut().abandon();
         }
         loop {
             if work.is_spent() {
@@ -226,6 +257,20 @@ impl Keys<'_> {
                 return progress;
             }
         }
+    }
+
+    /// Passes the changed keys that an index does not cover, while searches share its contents.
+    fn freeze(&self, index: &mut LocalIndex) -> Progress {
+        let mut changed = self.changed.since(index.position);
+        let covered = changed.find(|(_, key)| index.definition().covers(key));
+        index.position = covered.map_or_else(|| self.changed.end(), |(at, _)| at);
+        if !self.has_more(index) {
+            return Progress::Done;
+        }
+        if !index.is_behind() {
+            index.state = IndexState::Frozen { data: self.tables.memory() };
+        }
+        Progress::Paused
     }
 
     fn has_more(&self, index: &LocalIndex) -> bool {
@@ -255,25 +300,26 @@ impl Keys<'_> {
         }
         let IndexState::Building(scan) = state else { return None };
         while self.scans && scan.found.is_empty() && scan.next.is_some() && !work.is_spent() {
-            scan_page(self.tables, definition, scan, work);
+            scan_page(self.tables, definition, scan, work, 0);
         }
         if self.scans { scan.found.pop() } else { None }
     }
 }
 
-/// Finds the next keys that may be documents of an index.
+/// Finds the next keys that may be documents of an index. Each of their bytes counts as `steps_per_byte`.
 pub(super) fn scan_page(
     tables: &Tables,
     definition: &Definition,
     scan: &mut Scan,
     work: &mut Work,
+    steps_per_byte: usize,
 ) {
     let Some((slot, cursor)) = scan.next else { return };
     let rest = tables.page(StrongDb::FIRST, slot, cursor, |record| {
         work.spend(KEY_STEPS + definition.prefixes().len());
         if Kind::of(&record) == Some(kind_of(definition)) && definition.covers(record.key) {
             scan.found.push(record.key.into());
-            work.spend(FOUND_STEPS);
+            work.spend(FOUND_STEPS + steps_per_byte * stored_size(&record) as usize);
         }
         !work.is_spent() && scan.found.len() < FOUND_MAX
     });
@@ -315,17 +361,19 @@ impl Key<'_> {
         let update = Update { key, document: None, due_ms };
         let mut progress = None;
         if let Some(record) = record {
-            read(tables, record, kind, wall_ms, &mut |document| {
-                let copied = if kind == Kind::Json { stored_size(&record) as usize } else { 0 };
+            let (whole, meter) = (tables.whole(StrongDb::FIRST, record), &Meter::unlimited());
+            let definition = Rc::clone(index.contents.shared_definition());
+            read(whole, kind, wall_ms, (&|| definition.paths(), meter), &mut |document| {
+                let copied = meter.size() / COPIED_PER_STEP + meter.steps() as usize;
                 if is_resumed {
-                    work.spend_on_resuming(copied / COPIED_PER_STEP);
+                    work.spend_on_resuming(copied);
                 } else {
-                    work.spend(copied / COPIED_PER_STEP);
+                    work.spend(copied);
                 }
                 let update = Update { document: Some(document), ..update };
-                progress = Some(index.contents.update(update, work, room));
+                progress = Some(index.contents.get_mut().update(update, work, room));
             });
         }
-        progress.unwrap_or_else(|| index.contents.update(update, work, room))
+        progress.unwrap_or_else(|| index.contents.get_mut().update(update, work, room))
     }
 }

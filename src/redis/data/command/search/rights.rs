@@ -41,12 +41,12 @@ pub(super) fn may_inspect(tx: &Tx<'_>, request: Args<'_>, index: &Definition) ->
 }
 
 /// Checks a request that reads an index. Returns a filter if the index may have documents that the user can't read.
-pub(super) fn check_read<'t>(
-    tx: &'t Tx<'_>,
+pub(super) fn check_read(
+    tx: &Tx<'_>,
     called: &Spec,
     request: Args<'_>,
     index: &Definition,
-) -> Checked<'static, Option<KeyFilter<'t>>> {
+) -> Checked<'static, Option<KeyFilter>> {
     if may_inspect(tx, request, index) {
         return Ok(None);
     }

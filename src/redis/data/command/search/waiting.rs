@@ -3,6 +3,8 @@
 //! It works on the index for a slice, and then waits while other requests run. A transaction or script is undone for
 //! that, and runs again. It can't wait for an index that it has created or put behind itself, because the undo would
 //! remove the cause. It finishes that work at once, under its meter.
+//!
+//! Paused searches keep their index from being updated. A request that can't pause runs them to their ends.
 
 use super::indexing::{Preparation, prepare};
 use crate::{
@@ -27,10 +29,12 @@ const FAILED: &str = "OOM the index does not fit into max-memory or max-process-
 
 /// Whether a request needs an index that is behind the keys of this node.
 pub(crate) fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool {
+    // FT.INFO reports that an index is being built.
+    let waits =
+        if called.name == "ft.info" { LocalIndex::is_frozen } else { LocalIndex::is_behind };
     called.reads_index()
-        && called.name != "ft.info"
         && !planted(Mutant::SearchesPartialIndex)
-        && tables.indexes().get(word(args, 1)).is_some_and(LocalIndex::is_behind)
+        && tables.indexes().get(word(args, 1)).is_some_and(waits)
 }
 
 /// Brings the index of a query up to date, if there is one. Returns false if the request has to wait.
@@ -80,11 +84,15 @@ fn finish(tx: &mut Tx<'_>, name: &[u8]) -> Checked<'static, ()> {
 fn work_on(tx: &mut Tx<'_>, name: &[u8], slices: usize, skips_rest: bool) -> (Progress, usize) {
     let preparation =
         Preparation { wall_ms: tx.wall_ms, slice: tx.index_slice, slices, skips_rest };
-    let mut outcome = (Progress::Done, 0);
+    let (of_searches, can_pause) = (tx.search_slice(), tx.can_pause());
     tx.update_indexes(|tables, indexes| {
-        if let Some(at) = indexes.position_of(name) {
-            outcome = prepare(tables, indexes, at, preparation);
+        let Some(at) = indexes.position_of(name) else { return (Progress::Done, 0) };
+        let outcome = prepare(tables, indexes, at, preparation);
+        if can_pause || outcome.0 == Progress::Done || !indexes.all[at].contents.is_shared() {
+            return outcome;
         }
-    });
-    outcome
+        indexes.searches.finish(tables, &indexes.all[at].contents, of_searches);
+        indexes.on_ending();
+        prepare(tables, indexes, at, preparation)
+    })
 }

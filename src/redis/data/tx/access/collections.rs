@@ -154,6 +154,12 @@ impl<'a> Tx<'a> {
         self.may_block
     }
 
+    /// Blocks a command that works in slices, for no key. It runs again in a moment, with this state.
+    pub(crate) fn run_again(&mut self, state: Vec<u8>) {
+        self.wait(std::iter::empty(), None, state);
+        self.recheck_after(1);
+    }
+
     /// Has the command that has just blocked with a [`Need::IdleEntry`] run again after `ms`.
     pub(crate) const fn recheck_after(&mut self, ms: u64) {
         if let Some(wait) = &mut self.wait {

@@ -18,6 +18,7 @@ use base::{
     record::Version,
     shards::{Catalog, ShardId, SlotSet, creation_key, is_user},
 };
+use store::strong::{Pace, Slice, Ticket};
 
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
 /// the tables of all slots, which take ten times as much memory.
@@ -298,12 +299,15 @@ impl Tx<'_> {
 /// Methods for search indexes.
 impl Tx<'_> {
     /// Lets `update` change the contents of the indexes. The reply then depends on every change so far (L3).
-    pub(crate) fn update_indexes(&mut self, update: impl FnOnce(&Tables, &mut Indexes)) {
+    pub(crate) fn update_indexes<T>(
+        &mut self,
+        update: impl FnOnce(&Tables, &mut Indexes) -> T,
+    ) -> T {
         if !planted(Mutant::SearchesUncommitted) {
             self.tables();
         }
         self.is_unrepeatable = true;
-        self.tables.update_indexes(update);
+        self.tables.update_indexes(update)
     }
 
     /// Begins and drops indexes, so that they match their definitions.
@@ -331,13 +335,28 @@ impl Tx<'_> {
         self.charge(super::TURN_KEYS + 1, 0);
     }
 
+    /// Stops the request, which runs again when its search has ended.
+    pub(crate) fn await_search(&mut self, ticket: Ticket) {
+        (self.needs_leader, self.awaits_index, self.search) = (true, true, Some(ticket));
+    }
+
+    /// Whether the running request can wait for a search. A transaction, a script and a follower's request can't.
+    pub(crate) const fn can_pause(&self) -> bool {
+        self.first_own_index.is_none() && !self.is_forwarded
+    }
+
+    pub(crate) fn search_slice(&self) -> Slice {
+        let (steps, size_left) = (Pace::search_steps(self.index_slice), self.meter.size_left());
+        Slice { steps, clock: self.clock, size_left }
+    }
+
     pub(crate) const fn cursors(&mut self) -> (&mut search::Cursors, &Meter) {
         (&mut self.tables.cursors, &self.meter)
     }
 
-    /// Deletes these documents, and then their index, unless this shard was asked only for its share of the documents.
-    pub(crate) fn drop_index(&mut self, name: &[u8], documents: &[Vec<u8>]) {
-        let is_whole = self.scope.asked.is_none();
+    /// Deletes these documents, and after the last ones their index, unless this shard was asked only for its share.
+    pub(crate) fn drop_index(&mut self, name: &[u8], documents: &[Vec<u8>], are_last: bool) {
+        let is_whole = are_last && self.scope.asked.is_none();
         // A source drops an index whenever it changes one, which is nothing to undo.
         let is_noted =
             (is_whole || !documents.is_empty()) && self.leads() && !self.following().is_on();

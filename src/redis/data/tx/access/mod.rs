@@ -114,8 +114,12 @@ pub struct Tx<'a> {
     /// Whether the running request can't be executed in this mode and needs the leader. If so, its reply is
     /// meaningless.
     pub(super) needs_leader: bool,
-    /// Whether `needs_leader` was set only to stop a search whose index is still being built.
+    /// Whether `needs_leader` was set only to stop a search that has paused, or whose index is behind.
     pub(super) awaits_index: bool,
+    /// The search of the running request, if it has paused.
+    pub(crate) search: Option<store::strong::Ticket>,
+    /// The time that such a search has taken before this run.
+    pub(crate) search_nanos: u64,
     /// In a transaction or script: the lowest number that an index has if the request itself has begun it.
     pub(crate) first_own_index: Option<u64>,
     /// See [`Tx::take_is_unrepeatable`].
@@ -192,6 +196,8 @@ impl<'a> Tx<'a> {
 
             needs_leader: false,
             awaits_index: false,
+            search: None,
+            search_nanos: 0,
             first_own_index: None,
             is_unrepeatable: false,
             subscribed: None,

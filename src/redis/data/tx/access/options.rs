@@ -140,12 +140,12 @@ pub enum Mode {
 }
 
 /// Tells whether a key is allowed.
-pub type KeyFilter<'a> = Box<dyn Fn(&[u8]) -> bool + 'a>;
+pub type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
 
 /// The permissions of a request's user, for the checks that depend on more than the request's arguments.
 pub trait Rights {
     /// Returns a filter for the keys that a request may read, although it names none.
-    fn readable_keys(&self, db: StrongDb, request: Args<'_>) -> KeyFilter<'_>;
+    fn readable_keys(&self, db: StrongDb, request: Args<'_>) -> KeyFilter;
     /// Whether this request may read every possible key that begins with one of `prefixes`.
     fn reads_prefixes(&self, db: StrongDb, request: Args<'_>, prefixes: &[Vec<u8>]) -> bool;
     /// Whether this request may both read and write all those keys.

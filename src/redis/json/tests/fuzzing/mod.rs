@@ -1,7 +1,7 @@
 //! The bodies of the fuzz targets `json` and `jsonpath`.
 
 use base::meter::Meter;
-use quorate_json::{Document, Editor, Encoded, Error, Path, Value, chunks};
+use quorate_json::{Document, Editor, Encoded, Error, Excerpt, Path, Value, chunks};
 
 const SAMPLE: &[u8] =
     br#"{"a":[1,2.5,"ab",[null,true],{"a":{"b":null}}],"b":{"a":"^a","c":[]},"c":-7}"#;
@@ -37,6 +37,10 @@ fn check_round_trip(root: Encoded<'_>) {
 /// Changes all matches in each of several ways, and checks the results.
 fn change(root: Encoded<'_>, path: &Path, check: fn(Encoded<'_>)) {
     let Ok(matches) = path.find(root, &Meter::unlimited()) else { return };
+    let stored = Vec::from_iter(root.bytes().chunks(16));
+    if let Some(excerpt) = Excerpt::new(&stored, &[path], &Meter::unlimited()) {
+        check(excerpt.root());
+    }
     let new = Document::parse(br#"{"a":{"b":1,"c":null},"b":2,"c":null}"#).expect("a document");
     for way in 0..6 {
         let mut editor = Editor::new(root, SIZE_MAX);
@@ -45,8 +49,7 @@ fn change(root: Encoded<'_>, path: &Path, check: fn(Encoded<'_>)) {
         let changed = patch.apply(root.bytes());
         check(Encoded::new(&changed).expect("a complete document"));
         let mut stored = Vec::from_iter(root.bytes().chunks(16));
-        let rewrites =
-            chunks::rewrites(root.bytes(), &mut stored.iter().map(|chunk| chunk.len()), &patch);
+        let rewrites = chunks::rewrites(&stored, &patch);
         for rewrite in rewrites.iter().rev() {
             stored.splice(rewrite.chunks.clone(), chunks::split(&rewrite.bytes));
         }

@@ -1,6 +1,6 @@
 //! One search index at this node: its contents, its state, and how far it has followed the keys.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ops::Deref, rc::Rc, sync::Arc};
 
 use crate::{cursor::PageCursor, strong::libraries::Library};
 use search::{Definition, Index};
@@ -13,7 +13,7 @@ pub struct LocalIndex {
     pub(super) aliases: BTreeSet<Box<[u8]>>,
     /// Counts the indexes that this node has begun before.
     pub number: u64,
-    pub contents: Index,
+    pub contents: Contents,
     /// The bytes that the index takes without documents.
     empty_size: u64,
     /// The spare bytes of the contents, or 0 if they are few.
@@ -31,6 +31,10 @@ pub struct LocalIndex {
     pub updated_ms: u64,
 }
 
+/// The contents of an index, which paused searches may share.
+#[derive(Debug)]
+pub struct Contents(Rc<Index>);
+
 #[derive(Clone, Debug)]
 pub enum IndexState {
     /// The index takes in the keys that existed before it.
@@ -39,6 +43,8 @@ pub enum IndexState {
     CatchingUp,
     /// The index has run out of memory with `room` bytes to use, and has no contents.
     Failed { room: u64 },
+    /// Keys have changed, but paused searches still share the contents. The tables had `data` bytes at first.
+    Frozen { data: u64 },
     /// The last update has taken in all changed keys.
     Ready,
 }
@@ -60,7 +66,7 @@ impl LocalIndex {
             aliases: contents.definition().aliases.clone(),
             number: 0,
             empty_size: contents.definition().memory() as u64,
-            contents,
+            contents: Contents(Rc::new(contents)),
             spare: 0,
             state: IndexState::Building(scan),
             position,
@@ -72,19 +78,27 @@ impl LocalIndex {
     }
 
     #[must_use]
-    pub const fn definition(&self) -> &Definition {
+    pub fn definition(&self) -> &Definition {
         self.contents.definition()
     }
 
     /// Whether a search has to wait for the index.
     #[must_use]
     pub const fn is_behind(&self) -> bool {
-        matches!(self.state, IndexState::Building(_) | IndexState::CatchingUp)
+        matches!(
+            self.state,
+            IndexState::Building(_) | IndexState::CatchingUp | IndexState::Frozen { .. }
+        )
     }
 
     #[must_use]
     pub const fn is_building(&self) -> bool {
         matches!(self.state, IndexState::Building(_))
+    }
+
+    #[must_use]
+    pub const fn is_frozen(&self) -> bool {
+        matches!(self.state, IndexState::Frozen { .. })
     }
 
     #[must_use]
@@ -100,13 +114,45 @@ impl LocalIndex {
             IndexState::Building(Scan { next: Some((slot, _)), .. }) => {
                 (f64::from(*slot) / f64::from(slots)).min(NEARLY)
             }
-            IndexState::Building(_) | IndexState::CatchingUp => NEARLY,
+            IndexState::Building(_) | IndexState::CatchingUp | IndexState::Frozen { .. } => NEARLY,
             IndexState::Failed { .. } => 0.0,
             IndexState::Ready => 1.0,
         }
     }
 
-    pub(super) const fn memory(&self) -> u64 {
+    pub(super) fn memory(&self) -> u64 {
         self.empty_size + self.contents.memory()
+    }
+}
+
+impl Contents {
+    #[must_use]
+    pub fn share(&self) -> Rc<Index> {
+        Rc::clone(&self.0)
+    }
+
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        Rc::strong_count(&self.0) > 1
+    }
+
+    /// # Panics
+    /// If the contents are shared.
+    pub fn get_mut(&mut self) -> &mut Index {
+        Rc::get_mut(&mut self.0).expect("no search shares the index")
+    }
+}
+
+impl Deref for Contents {
+    type Target = Index;
+
+    fn deref(&self) -> &Index {
+        &self.0
+    }
+}
+
+impl Clone for Contents {
+    fn clone(&self) -> Self {
+        Self(Rc::new(Index::clone(self)))
     }
 }

@@ -7,15 +7,18 @@
 mod changed;
 mod local;
 mod pace;
+mod searches;
 
 use std::sync::Arc;
 
 use super::libraries::{Libraries, Library};
 use base::probe::{Mutant, planted};
 pub use changed::ChangedKeys;
+use local::Contents;
 pub use local::{IndexState, LocalIndex, Scan};
 pub use pace::Pace;
-use search::{DroppedIndex, Index};
+use search::Index;
+pub use searches::{Answer, Ended, Host, Searches, Slice, Ticket};
 
 /// A write compares its key with at most this many prefixes. If there are more, every key is listed as changed.
 const PREFIXES_COMPARED_MAX: usize = 64;
@@ -25,6 +28,9 @@ const BACKLOG_EXCESS_MAX: usize = 65_536;
 const SPARE_MIN: u64 = 256 << 10;
 /// A failed index is built again when the free memory has grown by a quarter, and by this many bytes.
 const RETRY_ROOM_MIN: u64 = 1 << 20;
+/// The data that are added while an index is frozen may take this part of the free memory. Their entries can be that
+/// many times as large.
+const FROZEN_GROWTH_PART: u64 = 16;
 /// The number of steps in which dropped indexes are freed at a time.
 const FREED_AT_ONCE: usize = 8;
 
@@ -54,7 +60,8 @@ pub struct Indexes {
     pub changed: ChangedKeys,
     pub pace: Pace,
     pub limits: IndexLimits,
-    dropped: Vec<DroppedIndex>,
+    pub searches: Searches,
+    dropped: Vec<Contents>,
     /// Each key that an index covers has one of these.
     prefixes: Vec<Box<[u8]>>,
     prefix_count: usize,
@@ -153,10 +160,17 @@ impl Indexes {
         std::mem::take(&mut self.has_new_ending)
     }
 
+    pub(super) fn cancel_searches(&mut self) {
+        if self.searches.has_work() {
+            self.searches.cancel();
+            self.on_ending();
+        }
+    }
+
     /// Frees some memory of the dropped indexes, and returns whether any is left.
     pub fn free_some(&mut self) -> bool {
         for _ in 0..FREED_AT_ONCE {
-            self.dropped.pop_if(|dropped| !dropped.free_some());
+            self.dropped.pop_if(|dropped| !(dropped.is_shared() || dropped.get_mut().free_some()));
         }
         !self.dropped.is_empty()
     }
@@ -177,6 +191,14 @@ impl Indexes {
             room = room.max(self.fitted + self.fitted / 16);
         }
         room.saturating_sub(self.memory - index.contents.memory())
+    }
+
+    /// Whether the index at `at` is frozen, and the data have grown by so much since that it must catch up now.
+    #[must_use]
+    pub fn is_frozen_too_long(&self, at: usize, data: u64) -> bool {
+        let IndexState::Frozen { data: before } = self.all[at].state else { return false };
+        let free = self.limits.memory_max.saturating_sub(data + self.memory);
+        data.saturating_sub(before) > free / FROZEN_GROWTH_PART
     }
 
     /// Notes that the contents of the index at `at` have been updated. They had `before` bytes.
@@ -244,7 +266,7 @@ impl Indexes {
         let old = std::mem::replace(index, new);
         self.memory -= old.contents.memory();
         self.fitted = self.fitted.min(self.memory);
-        self.dropped.push(DroppedIndex::new(old.contents));
+        self.dropped.push(old.contents);
         self.has_work = true;
     }
 }
@@ -270,8 +292,9 @@ impl Indexes {
 
     /// Drops all contents, because a flush, a swap or a snapshot has replaced the keys.
     pub(super) fn on_keys_replaced(&mut self) {
+        self.cancel_searches();
         if !self.is_empty() {
-            self.dropped.extend(self.all.drain(..).map(|old| DroppedIndex::new(old.contents)));
+            self.dropped.extend(self.all.drain(..).map(|old| old.contents));
             self.changed.drop_before(self.changed.end());
             (self.memory, self.fitted) = (0, 0);
             self.on_definitions_changed();
@@ -288,13 +311,13 @@ impl Indexes {
         let mut earlier = std::mem::take(&mut self.all).into_iter().peekable();
         for library in libraries.indexes() {
             while let Some(old) = earlier.next_if(|old| old.library.name < library.name) {
-                self.dropped.push(DroppedIndex::new(old.contents));
+                self.dropped.push(old.contents);
             }
             let old = earlier.next_if(|old| old.library.name == library.name);
             let index = self.index_for(library, old);
             self.all.push(index);
         }
-        self.dropped.extend(earlier.map(|old| DroppedIndex::new(old.contents)));
+        self.dropped.extend(earlier.map(|old| old.contents));
         let prefixes = self.all.iter().map(|index| index.definition().prefixes());
         self.prefix_count = prefixes.clone().map(<[_]>::len).sum();
         self.prefixes = if self.prefix_count > PREFIXES_COMPARED_MAX {
@@ -316,7 +339,7 @@ impl Indexes {
             (old.library, old.aliases) = (Arc::clone(library), definition.aliases);
             return old;
         }
-        self.dropped.extend(old.map(|altered| DroppedIndex::new(altered.contents)));
+        self.dropped.extend(old.map(|altered| altered.contents));
         let contents = Index::new(definition, self.seed);
         let mut index = LocalIndex::new(Arc::clone(library), contents, self.changed.end());
         index.number = self.next_number;
@@ -347,8 +370,11 @@ impl Indexes {
         if !is_behind {
             self.pace.on_caught_up();
         }
-        self.has_work =
-            is_behind || !self.dropped.is_empty() || self.has_new_ending || self.pace.rests();
+        self.has_work = is_behind
+            || !self.dropped.is_empty()
+            || self.has_new_ending
+            || self.pace.rests()
+            || self.searches.has_work();
     }
 
     fn oldest_position(&self) -> u64 {

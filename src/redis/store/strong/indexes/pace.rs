@@ -9,6 +9,10 @@ use search::Work;
 
 /// The steps of a slice for each byte of `Limits::index_slice`.
 const SLICE_STEPS_PER_BYTE: usize = 16;
+/// The same for a slice of the searches, whose steps can take longer.
+const SEARCH_STEPS_PER_BYTE: usize = 2;
+/// The least steps of that slice, which are enough to read two documents.
+const SEARCH_STEPS_MIN: usize = 128;
 /// The slices that a turn may take at most: a few tenths of a second.
 const TURN_SLICES_MAX: usize = 128;
 /// What a changed key earns: enough to index each byte of its document as text three times.
@@ -43,6 +47,12 @@ impl Pace {
         Work::new(size.saturating_mul(SLICE_STEPS_PER_BYTE), Self::turn_max(size))
     }
 
+    /// Returns the steps of a slice of the searches.
+    #[must_use]
+    pub fn search_steps(size: usize) -> u64 {
+        size.saturating_mul(SEARCH_STEPS_PER_BYTE).max(SEARCH_STEPS_MIN) as u64
+    }
+
     /// Returns the most steps that a turn takes.
     #[must_use]
     pub const fn turn_max(size: usize) -> usize {
@@ -71,8 +81,8 @@ impl Pace {
         self.earned = self.earned.saturating_sub(work.paid());
     }
 
-    /// Steps can't be saved for a later index.
-    pub(super) const fn on_caught_up(&mut self) {
+    /// Steps can't be saved for a later index, or for one that is frozen.
+    pub const fn on_caught_up(&mut self) {
         self.earned = 0;
     }
 

@@ -261,9 +261,13 @@ impl Tables {
         self.show_to_snapshots(db, key, found);
     }
 
-    /// Offers a record that is about to change to the open snapshots, which save it if they still need it.
+    /// Offers a record that is about to change to the open snapshots and the paused searches, which save it if they
+    /// still need it.
     #[inline(always)]
     pub(super) fn show_to_snapshots(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
+        if self.indexes.searches.has_views() && db == StrongDb::FIRST {
+            self.indexes.searches.save(self, key.bytes);
+        }
         if !self.snapshots.is_empty() {
             let slab_key = self.bindings[db.index()].slab_key;
             let database = &self.databases[slab_key];

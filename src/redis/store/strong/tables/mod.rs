@@ -21,7 +21,7 @@ use super::{
     undo::{Binding, Undo},
     unfold::Unfolding,
     users::LoggedUsers,
-    whole::WholeKey,
+    whole::{SharedKey, SharedValue, WholeKey},
 };
 use crate::{
     cursor::PageCursor,
@@ -220,6 +220,21 @@ impl Tables {
         WholeKey { db, record, collection: self.database(db).collection(&record) }
     }
 
+    /// Returns a key with all that it holds, as it is now.
+    #[must_use]
+    pub fn shared_key(&self, db: StrongDb, key: &[u8]) -> Option<SharedKey> {
+        let database = self.database(db);
+        let (found, current) = database.find_encoded(self.key(key))?;
+        let record = current.record();
+        Some(SharedKey(match (tree_of(&record), database.large(found)) {
+            (Some(at), _) => {
+                SharedValue::Tree(Unfolding::new(db, &record, database.trees[at].clone()))
+            }
+            (None, Some(large)) => SharedValue::String(db, large.clone()),
+            (None, None) => SharedValue::Copy(db, current.bytes().into()),
+        }))
+    }
+
     /// Returns the value of a record, unless the record refers to a tree.
     pub fn portable_value<'r>(record: &Record<'r>) -> Option<&'r [u8]> {
         record.value.filter(|_| tree_of(record).is_none())
@@ -279,12 +294,18 @@ impl Tables {
 
     /// Lets `update` change the contents of the search indexes, which match their definitions by then. The
     /// tables that it gets have no indexes.
-    pub fn update_indexes(&mut self, update: impl FnOnce(&Self, &mut Indexes)) {
+    pub fn update_indexes<T>(&mut self, update: impl FnOnce(&Self, &mut Indexes) -> T) -> T {
         let mut indexes = std::mem::take(&mut self.indexes);
         indexes.follow(&self.libraries, self.seed);
-        update(self, &mut indexes);
+        let outcome = update(self, &mut indexes);
         indexes.on_updated(self.counts(StrongDb::FIRST).keys as usize, self.memory());
         self.indexes = indexes;
+        outcome
+    }
+
+    /// See [`Searches::cancel`](super::Searches::cancel).
+    pub fn cancel_searches(&mut self) {
+        self.indexes.cancel_searches();
     }
 
     /// Sets how far the search indexes may let [`Tables::memory`] grow.
@@ -514,10 +535,10 @@ impl Tables {
         visible.iter().any(|binding| self.databases[binding.slab_key].counts.has_expiring())
     }
 
-    /// Returns the number of bytes that undo and snapshots hold.
+    /// Returns the number of bytes that undo, snapshots and paused searches hold.
     #[must_use]
     pub fn overhead(&self) -> usize {
-        self.undo.size() + self.saved_size()
+        self.undo.size() + self.saved_size() + self.indexes.searches.memory()
     }
 
     /// Returns the number of bytes that snapshots hold.

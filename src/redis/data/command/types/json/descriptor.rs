@@ -2,6 +2,7 @@
 
 use super::stored::{self, JSON, with_document};
 use crate::command::types::descriptor::{Descriptor, Propagation};
+use base::meter::Meter;
 use json::Document;
 use rdb::{ModuleField, ModuleValue, Value};
 use store::strong::{Collection, Kind};
@@ -27,7 +28,7 @@ pub(in crate::command::types) const DESCRIPTOR: Descriptor = Descriptor {
 
 fn value(collection: Collection<'_>) -> Value {
     let mut fields = Vec::new();
-    with_document(collection, |root| {
+    with_document(collection, &[], &Meter::unlimited(), |root| {
         let mut text = Vec::new();
         root.write(&mut text);
         fields.push(ModuleField::String(text));

@@ -21,6 +21,8 @@ use store::strong::Kind;
 const TYPICAL_SIZE: usize = 1024;
 /// A text doubles its capacity as it grows, and is then copied to the reply.
 const COPIES: usize = 3;
+/// With more paths than this, JSON.GET copies the whole document, and parses one path at a time.
+const EXCERPTED_MAX: usize = 16;
 
 pub(super) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (mut format, mut paths) = (Format::default(), SmallVec::<[&[u8]; 2]>::new());
@@ -45,7 +47,7 @@ pub(super) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
         write_several(tx, args, &paths, writer)?;
     } else {
         let target = Target::with_path(tx, args, paths.first().copied())?;
-        if target::read(tx, target.key, |root, meter| {
+        if target::read(tx, target.key, &[&target.path], |root, meter| {
             write(&target.path, target.path.is_legacy(), root, writer, meter)
         })? == Some(false)
         {
@@ -71,7 +73,7 @@ fn reply_for_keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
         text.clear();
         let writer = &mut Writer::new(&mut text, Format::default(), text_size_max(tx));
         if tx.collection(key, Kind::Json).is_ok() {
-            target::read(tx, key, |root, meter| {
+            target::read(tx, key, &[&path], |root, meter| {
                 write(&path, path.is_legacy(), root, writer, meter)
             })?;
         }
@@ -122,7 +124,9 @@ fn write_several<'a>(
     writer: &mut Writer<'_>,
 ) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    target::read(tx, key, |root, meter| {
+    let few = Some(paths).filter(|paths| paths.len() <= EXCERPTED_MAX).unwrap_or_default();
+    let parsed: Option<Vec<Path>> = few.iter().map(|path| target::parse_short_path(path)).collect();
+    target::read(tx, key, &Vec::from_iter(parsed.iter().flatten()), |root, meter| {
         let (are_legacy, mut seen) =
             (paths.iter().all(|path| Path::is_legacy_text(path)), BTreeSet::new());
         writer.start_object();

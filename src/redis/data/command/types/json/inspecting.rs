@@ -49,7 +49,7 @@ pub(super) fn type_name<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_
 pub(super) fn resp<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let target = Target::new(tx, args)?;
     // The room for the reply is what the copy of the document leaves.
-    tx.meter.allocate(target::copied_size(tx, target.key))?;
+    tx.meter.allocate(target::copied_size(tx, &target))?;
     let end = reply.size() + Room::for_reply(tx).left();
     let found = describe(tx, &target, reply, &|value, reply| {
         write_resp(value.value(), end, reply);
@@ -173,7 +173,7 @@ fn describe(
     describe: Describe<'_>,
 ) -> Checked<'static, Found> {
     let (room, start, size_before) = (Room::for_reply(tx), reply.mark(), reply.size());
-    let found = target::read(tx, target.key, |root, meter| {
+    let found = target::read(tx, target.key, &[&target.path], |root, meter| {
         let matches = target.path.find(root, meter)?;
         if target.path.is_legacy() {
             let Some(first) = matches.first() else { return Ok(Found::NoMatch) };

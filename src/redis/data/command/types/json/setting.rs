@@ -196,7 +196,7 @@ impl<'a> Assignment<'a> {
         meter.allocate_each(size, 2)?;
         meter.spend_on_bytes(2 * size)?;
         let old = earlier
-            .or_else(|| Some(stored::join(collection?.elements).into_owned()))
+            .or_else(|| Some(Vec::from_iter(collection?.elements.iter()).concat()))
             .ok_or(NOT_AT_ROOT)?;
 
         let root = Encoded::new(&old).ok_or(INCOMPLETE)?;

@@ -1,8 +1,10 @@
 //! Converts between a document and the elements of its collection.
 
-use std::borrow::Cow;
-
-use json::{Document, Encoded, Patch, Value, chunks};
+use base::meter::Meter;
+use json::{
+    Document, Excerpt, Patch, Path, Value,
+    chunks::{self, Chunk, Chunks},
+};
 use store::{
     sequence::{Edit, Sequence},
     strong::{Collection, CollectionHeader, Kind},
@@ -10,33 +12,38 @@ use store::{
 
 pub(super) const JSON: CollectionHeader = CollectionHeader::plain(Kind::Json);
 
-/// Calls `visit` with the root of a document, unless the collection has only its first chunks so far.
-pub(crate) fn with_document(collection: Collection<'_>, visit: impl FnOnce(Value<'_>)) {
-    if is_complete(collection.elements)
-        && let Some(root) = Encoded::new(&join(collection.elements))
-    {
-        visit(root.value());
+/// The elements of a collection, as the chunks of a document.
+#[derive(Clone, Copy)]
+pub(super) struct Stored<'a>(pub(super) Sequence<'a>);
+
+impl Chunks for Stored<'_> {
+    fn size(&self) -> usize {
+        // The size of a sequence includes two bytes for each element.
+        self.0.size() - 2 * self.0.len()
     }
+
+    fn at(&self, offset: usize) -> Option<Chunk<'_>> {
+        self.0.at_offset(offset).map(|(rank, start, bytes)| Chunk { rank, start, bytes })
+    }
+}
+
+/// Calls `visit` with the root of an [`Excerpt`], unless the collection has only its first chunks so far, or `meter`
+/// stops the work.
+pub(crate) fn with_document(
+    collection: Collection<'_>,
+    paths: &[&Path],
+    meter: &Meter,
+    visit: impl FnOnce(Value<'_>),
+) {
+    let (stored, base) = (Stored(collection.elements), meter.size());
+    if let Some(excerpt) = Excerpt::new(&stored, paths, meter) {
+        visit(excerpt.root().value());
+    }
+    meter.release_to(base);
 }
 
 pub(super) fn is_complete(elements: Sequence<'_>) -> bool {
-    // The size of a sequence includes two bytes for each element.
-    elements.get(0).and_then(json::encoded_size) == Some(elements.size() - 2 * elements.len())
-}
-
-/// Concatenates the chunks. A small document has only one, which is not copied.
-pub(super) fn join(elements: Sequence<'_>) -> Cow<'_, [u8]> {
-    if elements.len() <= 1 {
-        return Cow::Borrowed(elements.get(0).unwrap_or_default());
-    }
-    let mut bytes = Vec::with_capacity(elements.size());
-    elements.iter().for_each(|chunk| bytes.extend_from_slice(chunk));
-    Cow::Owned(bytes)
-}
-
-/// Returns the bytes that [`join`] allocates.
-pub(super) fn joined_size(elements: Sequence<'_>) -> usize {
-    if elements.len() <= 1 { 0 } else { elements.size() }
+    elements.get(0).and_then(json::encoded_size) == Some(Stored(elements).size())
 }
 
 /// Returns the edit that stores a document in an empty collection.
@@ -46,12 +53,11 @@ pub(super) fn build(document: &Document) -> Edit {
     edit
 }
 
-/// Returns the edit that applies `patch` to the document `old`, whose chunks are `elements`.
-pub(super) fn edit(elements: Sequence<'_>, old: &[u8], patch: &Patch) -> Edit {
+/// Returns the edit that applies `patch` to a document.
+pub(super) fn edit(stored: Stored<'_>, patch: &Patch) -> Edit {
     let mut edit = Edit::new();
     // Later chunks come first, so that the ranks of the earlier ones stay valid.
-    for rewrite in chunks::rewrites(old, &mut elements.iter().map(<[u8]>::len), patch).iter().rev()
-    {
+    for rewrite in chunks::rewrites(&stored, patch).iter().rev() {
         let mut rank = rewrite.chunks.start;
         for chunk in chunks::split(&rewrite.bytes) {
             if rank < rewrite.chunks.end {

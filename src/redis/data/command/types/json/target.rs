@@ -1,6 +1,6 @@
 //! The key and the path of a command: looking up the document, and storing a change of it.
 
-use super::stored::{self, JSON};
+use super::stored::{self, JSON, Stored};
 use crate::{
     command::{
         error::CommandError::{self, Fixed, Word},
@@ -14,7 +14,7 @@ use base::{
     meter::Meter,
     proto::{Args, integer},
 };
-use json::{Document, Editor, Encoded, Path};
+use json::{Document, Editor, Encoded, Excerpt, Path};
 use store::{Key, strong::Kind};
 
 pub(super) const WRONG_TYPE: CommandError<'_> =
@@ -103,16 +103,13 @@ impl<'a> Target<'a> {
         let (size_max, mut room) = (tx.limits.value_size_max, Room::for_changes(tx));
         let (collection, meter) =
             tx.metered_collection(self.key, Kind::Json, false).map_err(|_| WRONG_TYPE)?;
-        let elements = collection.ok_or(NO_KEY)?.elements;
+        let (stored, unlimited) = (Stored(collection.ok_or(NO_KEY)?.elements), Meter::unlimited());
         // The deletion of a value works however little memory is left.
         let is_charged = name != "json.del" || !self.path.is_single();
-        if is_charged {
-            meter.allocate(stored::joined_size(elements))?;
-        }
-        let old = stored::join(elements);
-        let root = Encoded::new(&old).ok_or(INCOMPLETE)?;
+        let excerpt = excerpt(&stored, &[&self.path], if is_charged { meter } else { &unlimited })?;
+        let root = excerpt.root();
         let matches = self.find_to_change(root, &mut room, meter)?;
-        let (size, count) = (old.len(), matches.len());
+        let (size, count) = (root.bytes().len(), matches.len());
         let mut editor = Editor::new(root, size_max);
         change(&mut editor, root, &matches)?;
         if editor.is_empty() {
@@ -122,7 +119,7 @@ impl<'a> Target<'a> {
         if count > 1 {
             meter.allocate((count * MEMORY_PER_SPLICE).min(size * COPIES))?;
         }
-        let edit = &mut stored::edit(elements, &old, &editor.finish()?);
+        let edit = &mut stored::edit(stored, &excerpt.widen(editor.finish()?, size_max)?);
         // Redis has other results for overlapping matches and for some powers, so it then gets the whole document.
         let is_portable = self.path.is_portable(root, meter)
             && name != "json.numpowby"
@@ -145,16 +142,30 @@ impl<'a> Target<'a> {
     }
 }
 
-/// Returns the bytes that [`read`] allocates for the document of a key.
-pub(super) fn copied_size(tx: &Tx<'_>, key: Key<'_>) -> usize {
-    let document = tx.peek(key).filter(|collection| collection.head.kind == Kind::Json);
-    document.map_or(0, |document| stored::joined_size(document.elements))
+pub(super) fn excerpt<'s>(
+    stored: &'s Stored<'_>,
+    paths: &[&Path],
+    meter: &Meter,
+) -> Checked<'static, Excerpt<'s>> {
+    let excerpt = Excerpt::new(stored, paths, meter);
+    meter.result()?;
+    excerpt.ok_or(INCOMPLETE)
 }
 
-/// Calls `visit` with the document of a key. Returns `None` if the key does not exist.
+/// Returns the bytes that [`read`] allocates for a target.
+pub(super) fn copied_size(tx: &Tx<'_>, Target { key, path, .. }: &Target<'_>) -> usize {
+    let meter = &Meter::unlimited().with_size_max(tx.meter.size_left());
+    if let Some(document) = tx.peek(*key).filter(|collection| collection.head.kind == Kind::Json) {
+        Excerpt::new(&Stored(document.elements), &[path], meter);
+    }
+    meter.size()
+}
+
+/// Calls `visit` with what the paths need of the document of a key. Returns `None` if the key does not exist.
 pub(super) fn read<'a, T>(
     tx: &mut Tx<'_>,
     key: Key<'_>,
+    paths: &[&Path],
     visit: impl FnOnce(Encoded<'_>, &Meter) -> Checked<'a, T>,
 ) -> Checked<'a, Option<T>> {
     let (Some(collection), meter) =
@@ -162,11 +173,9 @@ pub(super) fn read<'a, T>(
     else {
         return Ok(None);
     };
-    let base = meter.size();
-    meter.allocate(stored::joined_size(collection.elements))?;
-    meter.spend_on_bytes(stored::joined_size(collection.elements))?;
-    let bytes = stored::join(collection.elements);
-    let (size, result) = (bytes.len(), visit(Encoded::new(&bytes).ok_or(INCOMPLETE)?, meter));
+    let (base, stored) = (meter.size(), Stored(collection.elements));
+    let excerpt = excerpt(&stored, paths, meter)?;
+    let (size, result) = (excerpt.root().bytes().len(), visit(excerpt.root(), meter));
     meter.release_to(base);
     tx.charge(0, size);
     result.map(Some)
@@ -189,9 +198,18 @@ pub(super) fn clamp(index: i64, len: usize) -> usize {
     (if index < 0 { index + len as i64 } else { index }).clamp(0, len as i64) as usize
 }
 
+/// Parses a path that needs no charge.
+pub(super) fn parse_short_path(text: &[u8]) -> Option<Path> {
+    is_short(text).then(|| Path::parse(text).ok())?
+}
+
+fn is_short(path: &[u8]) -> bool {
+    path.len() <= SHORT_PATH_MAX && !path.contains(&b'~')
+}
+
 /// Parses a path, and charges for it if it is large.
 pub(super) fn parse_path(text: &[u8], meter: &Meter) -> Checked<'static, Path> {
-    if text.len() > SHORT_PATH_MAX || text.contains(&b'~') {
+    if !is_short(text) {
         let memory = Path::memory_for(text);
         meter.allocate(memory)?;
         meter.spend_on_bytes(memory)?;
