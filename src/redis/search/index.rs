@@ -38,6 +38,8 @@ const TIME_ENTRY_SIZE: usize = 24;
 const MEMORY_PER_QUERY_BYTE: usize = 64;
 /// The steps of an update, besides those for the fields of its document.
 const UPDATE_STEPS: usize = 128;
+/// Removing a document from the list of a term encodes a block of that list again.
+const REMOVAL_STEPS_PER_POSTING: usize = 256;
 /// The bytes that a path or a FILTER may use even if the index has no room to grow.
 const SCRATCH_MIN: u64 = 4 << 20;
 
@@ -156,6 +158,11 @@ impl Index {
     /// Returns the number of [keys](Index::keys).
     pub const fn document_count(&self) -> usize {
         self.contents.docs.len()
+    }
+
+    /// Returns about the steps that it takes to remove an average document.
+    pub fn removal_steps(&self) -> usize {
+        REMOVAL_STEPS_PER_POSTING * self.contents.postings() / self.document_count().max(1)
     }
 
     /// Whether a key has a document that is not excluded.

@@ -73,11 +73,8 @@ impl Failures {
 
 pub(crate) fn counts(contents: &Contents, docs: usize, failures: usize) -> Counts {
     let terms = &contents.text.terms;
-    let (mut records, mut inverted, mut vectors) = (terms.postings, terms.memory(), 0);
+    let (records, mut inverted, mut vectors) = (contents.postings(), terms.memory(), 0);
     for field in &contents.fields {
-        if let Structure::Tags(tags) = &field.structure {
-            records += tags.postings;
-        }
         let sum = if matches!(field.structure, Structure::Vectors(_)) {
             &mut vectors
         } else {

@@ -201,31 +201,49 @@ pub(crate) const fn is_default_stop_word(word: &[u8]) -> bool {
     )
 }
 
-/// Returns the shortest prefix of a term with which no word within a Levenshtein distance of `word` begins.
-pub(crate) fn distant_prefix<'t>(
-    word: &[char],
-    term: &'t [u8],
-    distance: usize,
-) -> Option<&'t [u8]> {
-    if term.first() == Some(&STEM_MARK) {
-        return term.get(..1);
-    }
-    // Bit `i` of `within[edits]` says that so many edits turn the prefix into the first `i` characters of the word.
-    let mut within: [u64; FUZZY_DISTANCE_MAX + 1] = std::array::from_fn(|edits| (2 << edits) - 1);
-    let all = 1_u64.checked_shl(word.len() as u32 + 1)? - 1;
-    for (at, next) in term.utf8_chunks().next()?.valid().char_indices() {
-        let equal = word.iter().rfold(0, |bits, own| (bits | u64::from(*own == next)) << 1);
-        let before = within;
-        within[0] = before[0] << 1 & equal;
-        for edits in 1..=distance {
-            let edited = before[edits - 1] | (before[edits - 1] | within[edits - 1]) << 1;
-            within[edits] = (before[edits] << 1 & equal) | edited;
+/// The terms that begin with `prefix`, up to those that continue with `end`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TermRun<'t> {
+    prefix: &'t [u8],
+    end: Option<char>,
+}
+
+impl<'t> TermRun<'t> {
+    /// Returns a run from `term` on in which no word is within a Levenshtein distance of `word`, if there is one.
+    pub(crate) fn distant(word: &[char], term: &'t [u8], distance: usize) -> Option<Self> {
+        if term.first() == Some(&STEM_MARK) {
+            return Some(Self { prefix: &term[..1], end: None });
+        } else if word.contains(&char::REPLACEMENT_CHARACTER) {
+            return None;
         }
-        if within[distance] & all == 0 {
-            return term.get(..at + next.len_utf8());
+        let all = 1_u64.checked_shl(word.len() as u32 + 1)? - 1;
+        // Bit `i` of `within[edits]` says that so many edits turn the prefix into the first `i` characters of the word.
+        let after = |before: [u64; FUZZY_DISTANCE_MAX + 1], next: char| {
+            let equal = word.iter().rfold(0, |bits, own| (bits | u64::from(*own == next)) << 1);
+            let mut within = before.map(|bits| bits << 1 & equal);
+            for edits in 1..=distance {
+                within[edits] |= before[edits - 1] | (before[edits - 1] | within[edits - 1]) << 1;
+            }
+            (within[distance] & all != 0).then_some(within)
+        };
+        let mut within = std::array::from_fn(|edits| (2 << edits) - 1);
+        for (at, next) in term.utf8_chunks().next()?.valid().char_indices() {
+            let Some(longer) = after(within, next) else {
+                // Only a character of the word can do better.
+                let later = word.iter().copied().filter(|own| *own > next);
+                let end = later.filter(|own| after(within, *own).is_some()).min();
+                return Some(Self { prefix: &term[..at], end });
+            };
+            within = longer;
         }
+        None
     }
-    None
+
+    /// Whether the run has a term that is not before its first.
+    pub(crate) fn has(self, term: &[u8]) -> bool {
+        let Some(rest) = term.strip_prefix(self.prefix) else { return false };
+        self.end.is_none_or(|end| rest < end.encode_utf8(&mut [0; 4]).as_bytes())
+    }
 }
 
 fn is_similar(a: &[u8], b: &[u8], distance: usize) -> bool {

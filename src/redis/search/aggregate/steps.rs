@@ -120,9 +120,9 @@ impl Page {
 
     /// Sorts the rows, and drops those after the page.
     pub(crate) fn trim(&self, rows: &mut Vec<Row>, meter: &PausingMeter<'_>) -> Result<()> {
-        let mut order =
-            sorted_positions(rows.len(), |a, b| self.compare(&rows[a], &rows[b], meter))?;
-        order.truncate(self.end());
+        let order = first_positions(rows.len(), self.end(), |a, b| {
+            self.compare(&rows[a], &rows[b], meter)
+        })?;
         let order = order.into_iter().inspect(|_| meter.count(2));
         let kept = order.map(|at| std::mem::take(&mut rows[at])).collect();
         meter.free(std::mem::replace(rows, kept));
@@ -148,14 +148,33 @@ impl Page {
     }
 }
 
-/// Returns the positions below `len` in sorted order. This is a stable merge sort that stops when a comparison fails,
-/// which the sorts of the standard library can't.
-fn sorted_positions(
+/// Returns the first `count` of the positions below `len` in sorted order. It collects twice as many, and drops half.
+fn first_positions(
     len: usize,
+    count: usize,
     compare: impl Fn(usize, usize) -> Result<Ordering>,
 ) -> Result<Vec<usize>> {
-    let (mut runs, mut merged, mut width) = (Vec::from_iter(0..len), Vec::with_capacity(len), 1);
-    while width < len {
+    let (mut kept, mut last) = (Vec::new(), None);
+    for at in 0..len {
+        if last.map_or(Ok(Ordering::Less), |last| compare(at, last))?.is_lt() {
+            kept.push(at);
+        }
+        if kept.len() / 2 >= count || at + 1 == len {
+            kept = sorted(kept, &compare)?;
+            kept.truncate(count);
+            last = kept.last().copied();
+        }
+    }
+    Ok(kept)
+}
+
+/// This is a stable merge sort that stops when a comparison fails, which the sorts of the standard library can't.
+fn sorted(
+    mut runs: Vec<usize>,
+    compare: impl Fn(usize, usize) -> Result<Ordering>,
+) -> Result<Vec<usize>> {
+    let (mut merged, mut width) = (Vec::with_capacity(runs.len()), 1);
+    while width < runs.len() {
         for pair in runs.chunks(2 * width) {
             let (mut left, mut right) = pair.split_at(width.min(pair.len()));
             let is_sorted = match (left.last(), right.first()) {

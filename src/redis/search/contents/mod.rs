@@ -130,6 +130,15 @@ impl Contents {
         }
     }
 
+    /// Returns the number of postings in the lists of all terms and tags.
+    pub(crate) fn postings(&self) -> usize {
+        let of = |structure: &Structure| {
+            if let Structure::Tags(tags) = structure { tags.postings } else { 0 }
+        };
+        self.text.terms.postings
+            + self.fields.iter().map(|field| of(&field.structure)).sum::<usize>()
+    }
+
     pub(crate) fn memory(&self) -> usize {
         let (mut structures, mut arrays) = (0, 0);
         for field in &self.fields {

@@ -4,7 +4,7 @@
 
 use crate::{
     tables::{dictionary::Dictionary, postings::Postings, sorted::Sorted},
-    text::distant_prefix,
+    text::TermRun,
 };
 
 #[derive(Clone, Debug)]
@@ -66,8 +66,8 @@ impl Terms {
     pub(crate) fn near(&self, word: &[u8], distance: usize) -> impl Iterator<Item = u32> + use<'_> {
         let word = Vec::from_iter(String::from_utf8_lossy(word).chars());
         let run_of = move |id: &u32| {
-            let prefix = distant_prefix(&word, self.dictionary.name(*id), distance);
-            move |other: &u32| prefix.is_some_and(|it| self.dictionary.name(*other).starts_with(it))
+            let run = TermRun::distant(&word, self.dictionary.name(*id), distance);
+            move |other: &u32| run.is_some_and(|run| run.has(self.dictionary.name(*other)))
         };
         self.order.skipping(run_of).copied()
     }

@@ -306,20 +306,20 @@ impl Keys<'_> {
     }
 }
 
-/// Finds the next keys that may be documents of an index. Each of their bytes counts as `steps_per_byte`.
+/// Finds the next keys that may be documents of an index. Each of them counts as `later_steps` more.
 pub(super) fn scan_page(
     tables: &Tables,
     definition: &Definition,
     scan: &mut Scan,
     work: &mut Work,
-    steps_per_byte: usize,
+    later_steps: usize,
 ) {
     let Some((slot, cursor)) = scan.next else { return };
     let rest = tables.page(StrongDb::FIRST, slot, cursor, |record| {
         work.spend(KEY_STEPS + definition.prefixes().len());
         if Kind::of(&record) == Some(kind_of(definition)) && definition.covers(record.key) {
             scan.found.push(record.key.into());
-            work.spend(FOUND_STEPS + steps_per_byte * stored_size(&record) as usize);
+            work.spend(FOUND_STEPS + later_steps);
         }
         !work.is_spent() && scan.found.len() < FOUND_MAX
     });

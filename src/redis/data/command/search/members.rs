@@ -26,8 +26,6 @@ use store::{
 const SCRATCH_MIN: usize = 1 << 20;
 /// An index is dropped at once if it has at most one document for this many bytes of `Limits::index_slice`.
 const BYTES_PER_DOCUMENT: usize = 8;
-/// The steps that it takes to remove a byte of a deleted document from its index.
-const REMOVAL_STEPS: usize = 2;
 
 /// The documents that one run of the request deletes.
 pub(super) struct Members {
@@ -75,6 +73,8 @@ fn scanned(tx: &Tx<'_>, definition: &Definition, is_sliced: bool) -> Checked<'st
     let next = tx.block_state().and_then(decode).unwrap_or_default();
     let (mut scan, mut keys) = (Scan { next: Some(next), found: Vec::new() }, Vec::new());
     let mut work = Pace::slice(tx.index_slice);
+    let index = tx.peek_tables().indexes().get(definition.name());
+    let removal_steps = index.map_or(0, |index| index.contents.removal_steps());
     while let Some(next) = scan.next {
         if work.is_spent() && is_sliced {
             return Ok(match tx.block_state() {
@@ -85,7 +85,7 @@ fn scanned(tx: &Tx<'_>, definition: &Definition, is_sliced: bool) -> Checked<'st
             work = Pace::slice(tx.index_slice);
         }
         let steps = work.total();
-        scan_page(tx.peek_tables(), definition, &mut scan, &mut work, REMOVAL_STEPS);
+        scan_page(tx.peek_tables(), definition, &mut scan, &mut work, removal_steps);
         tx.meter.spend(work.total() - steps)?;
         for key in scan.found.drain(..) {
             if is_member(tx, definition, &key)? {

@@ -11,6 +11,7 @@ use std::{
 };
 
 use corosensei::{Coroutine, CoroutineResult, Yielder, stack::DefaultStack};
+use smallvec::SmallVec;
 
 use crate::strong::{SharedKey, StrongDb, Tables, stored_size};
 use base::{
@@ -68,7 +69,7 @@ pub struct Host<'a> {
 
 /// Why a search returns to its node.
 enum Need {
-    Document(Vec<u8>),
+    Document(SmallVec<[u8; 64]>),
     Pause,
 }
 
@@ -112,7 +113,7 @@ impl Host<'_> {
     /// Returns a document of the index.
     #[must_use]
     pub fn document(&self, key: &[u8]) -> Option<SharedKey> {
-        self.yielder.suspend(Need::Document(key.to_vec()))
+        self.yielder.suspend(Need::Document(key.into()))
     }
 
     /// Lets the node end the slice.
