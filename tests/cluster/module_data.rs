@@ -135,6 +135,21 @@ fn an_undo_brings_back_indexes_and_their_documents() {
 }
 
 #[test]
+fn a_drop_in_slices_is_one_event_and_is_undone_whole() {
+    let nodes = &Nodes::start(1);
+    send(
+        nodes,
+        "FT.CREATE docs SCHEMA t TEXT; EVAL for\ti=1,5000\tdo\tredis.call('HSET',i,'t',i)end 0",
+    );
+    assert_eq!(ask::<(u64,)>(nodes, "FT.SEARCH docs * LIMIT 0 0"), (5000,));
+    send(nodes, "FT.DROPINDEX docs DD");
+    let events = &json_of(&["history", "--at", &address(nodes)])["events"];
+    assert_eq!([&events[0]["keys"], &events[1]], [&json!(5000), &json!(null)]);
+    let told = json_of(&["undo", &address(nodes), "--yes", "--strict"]);
+    assert_eq!([&told["restored"], &told["indexes"]], [5000, 1]);
+}
+
+#[test]
 fn a_standby_gets_them_in_the_copy_and_in_the_stream() {
     let source = Nodes::start(1);
     send(&source, FILL);

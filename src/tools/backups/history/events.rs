@@ -1,5 +1,7 @@
 //! Turns the committed entries of one shard into the events that `quorate history` lists.
 
+use std::collections::BTreeMap;
+
 use base::record::Version;
 use client::loader::is_incomplete_name;
 use data::{
@@ -11,9 +13,12 @@ use data::{
 use node::backup::Stamp;
 
 use super::{
-    bursts::{Bursts, Run},
+    bursts::{Bursts, Run, time_of},
     filter::Filter,
 };
+
+/// An FT.DROPINDEX that goes on within this time, at another leader or because it was repeated, is one event.
+const RESUMED_MS: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Event {
@@ -44,6 +49,8 @@ pub(super) enum What {
         name: Vec<u8>,
         documents: u64,
         has_definition: bool,
+        /// The entry and the first change of each slice after the first.
+        later: Vec<(Stamp, usize)>,
     },
     /// `emptied` has the databases that had keys or search indexes. The log of an earlier release has no `kind` and no
     /// `author`.
@@ -87,14 +94,20 @@ pub(super) enum Action {
 pub(super) struct Detector<'a> {
     filter: &'a Filter<'a>,
     bursts: [Bursts; StrongDb::COUNT],
+    /// The drops whose definition still exists, by the name of its library.
+    drops: BTreeMap<Vec<u8>, Event>,
 }
 
 type Emit<'e> = &'e mut dyn FnMut(Event);
 
 impl Event {
     /// Returns the last entry of the event.
-    pub(super) const fn last(&self) -> Stamp {
-        if let What::Deletions { run, .. } = &self.what { run.last } else { self.stamp }
+    pub(super) fn last(&self) -> Stamp {
+        match &self.what {
+            What::Deletions { run, .. } => run.last,
+            What::DropIndex { later, .. } => later.last().map_or(self.stamp, |(stamp, _)| *stamp),
+            _ => self.stamp,
+        }
     }
 
     const fn of_run(db: StrongDb, run: Run) -> Self {
@@ -120,7 +133,7 @@ impl What {
 
 impl<'a> Detector<'a> {
     pub(super) fn new(filter: &'a Filter<'a>) -> Self {
-        Self { filter, bursts: Default::default() }
+        Self { filter, bursts: Default::default(), drops: BTreeMap::new() }
     }
 
     /// Takes the changes of the next entry.
@@ -138,8 +151,7 @@ impl<'a> Detector<'a> {
                 && !self.filter.lists_changes
             {
                 self.finish_in(StrongDb::FIRST, emit);
-                let what = index_drop(name, changes.by_ref().map(|(_, change)| change));
-                emit(Event { stamp, place, what });
+                self.take_drop((stamp, place), name, changes.by_ref().map(|(_, it)| it), emit);
                 continue;
             }
             let what = match change {
@@ -158,6 +170,10 @@ impl<'a> Detector<'a> {
                 }
                 _ if change.is_staged() => {
                     (removal, loss) = (None, None);
+                    continue;
+                }
+                Change::Library { name, .. } => {
+                    self.drops.remove(name).into_iter().for_each(&mut *emit);
                     continue;
                 }
                 Change::Flush { db, .. } => {
@@ -183,6 +199,42 @@ impl<'a> Detector<'a> {
             // No mass deletion spans a change of its whole database.
             StrongDb::all().filter(|db| what.concerns(*db)).for_each(|db| self.finish_in(db, emit));
             emit(Event { stamp, place, what });
+        }
+    }
+
+    /// Consumes the changes of one slice of an FT.DROPINDEX.
+    fn take_drop<'c>(
+        &mut self,
+        (stamp, place): (Stamp, usize),
+        name: &[u8],
+        changes: impl Iterator<Item = Change<'c>>,
+        emit: Emit<'_>,
+    ) {
+        let library = Library::name_for_index(name).to_vec();
+        let mut earlier = self.drops.remove(&library);
+        let is_over = |it: &mut Event| time_of(stamp) > time_of(it.last()) + RESUMED_MS;
+        earlier.take_if(is_over).into_iter().for_each(&mut *emit);
+        let mut event = earlier.unwrap_or_else(|| {
+            let (name, later) = (name.to_vec(), Vec::new());
+            Event {
+                stamp,
+                place,
+                what: What::DropIndex { name, documents: 0, has_definition: false, later },
+            }
+        });
+        let is_later = (event.stamp, event.place) != (stamp, place);
+        let What::DropIndex { documents, has_definition, later, .. } = &mut event.what else {
+            return;
+        };
+        later.extend(is_later.then_some((stamp, place)));
+        for change in changes.take_while(|change| IndexDrop::of(*change).is_none()) {
+            *documents += u64::from(matches!(change, Change::Delete { .. }));
+            *has_definition |= matches!(change, Change::Library { .. });
+        }
+        if *has_definition {
+            emit(event);
+        } else {
+            self.drops.insert(library, event);
         }
     }
 
@@ -218,9 +270,10 @@ impl<'a> Detector<'a> {
         }
     }
 
-    /// Reports the mass deletions that are still going on.
+    /// Reports the mass deletions and the drops of indexes that are still going on.
     pub(super) fn finish(mut self, emit: Emit<'_>) {
         StrongDb::all().for_each(|db| self.finish_in(db, emit));
+        self.drops.into_values().for_each(emit);
     }
 
     fn finish_in(&mut self, db: StrongDb, emit: Emit<'_>) {
@@ -260,16 +313,6 @@ impl Action {
             Self::Written => "written",
         }
     }
-}
-
-/// Consumes the changes of an FT.DROPINDEX.
-fn index_drop<'c>(name: &[u8], changes: impl Iterator<Item = Change<'c>>) -> What {
-    let (mut documents, mut has_definition) = (0, false);
-    for change in changes.take_while(|change| IndexDrop::of(*change).is_none()) {
-        documents += u64::from(matches!(change, Change::Delete { .. }));
-        has_definition |= matches!(change, Change::Library { .. });
-    }
-    What::DropIndex { name: name.to_vec(), documents, has_definition }
 }
 
 /// Consumes the changes of a FLUSHDB or FLUSHALL, and returns the databases in which it has deleted something.

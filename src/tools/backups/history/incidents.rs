@@ -159,11 +159,8 @@ impl<'e> Incident<'e> {
                 let is_end = |(_, part): &&Part| {
                     matches!(part.what, What::DropIndex { has_definition: true, .. })
                 };
-                // A large index is dropped in many slices.
-                let last =
-                    self.parts.iter().rfind(|(own, _)| own == log).map_or(own, |part| &part.1);
                 name == next
-                    && time_of(last.stamp).abs_diff(time_of(event.stamp)) <= SPREAD_MS
+                    && apart_ms <= SPREAD_MS
                     && (same_log.is_none() || !self.parts.iter().any(is_end))
             }
             (What::Switch { .. }, What::Switch { .. }) => {

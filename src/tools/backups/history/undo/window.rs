@@ -42,7 +42,7 @@ pub(super) struct Window {
     pub(super) last: u64,
     /// The cut of all keys of some databases.
     flush: Option<(Place, Vec<StrongDb>)>,
-    /// The start of each FT.DROPINDEX, with the name of its index.
+    /// The start of each slice of an FT.DROPINDEX, in order, with the name of its index.
     drops: Vec<(Place, Vec<u8>)>,
     pub(super) cuts: HashMap<KeyId, Place>,
     /// The versions of the keys that the incident has changed and not deleted.
@@ -87,9 +87,12 @@ impl Window {
                     };
                 }
                 What::Deletions { db, run } => runs.push((*log, *db, run)),
-                What::DropIndex { name, .. } => {
-                    all[*log].include(place);
-                    all[*log].drops.push((place, name.clone()));
+                What::DropIndex { name, later, .. } => {
+                    let later = later.iter().map(|(stamp, place)| (stamp.index, *place));
+                    for place in [place].into_iter().chain(later) {
+                        all[*log].include(place);
+                        all[*log].drops.push((place, name.clone()));
+                    }
                 }
                 What::Flush { emptied, .. } if !emptied.is_empty() => {
                     all.push(Self::of_flush(*log, place, emptied.clone()));
@@ -162,18 +165,19 @@ impl Window {
         (self.first, self.last) = (self.first.min(position), self.last.max(position));
     }
 
-    /// Adds the deletions of FT.DROPINDEX with DD.
+    /// Adds the deletions of FT.DROPINDEX with DD. Of a document that it has deleted twice, the first one counts.
     fn add_documents(&mut self, group: &Group, listed: &Coverage) -> Result<(), Failure> {
         listed.walk_to_present(group, Point::Position(self.first), &mut |entry| {
+            let first = self.drops.partition_point(|(place, _)| place.0 < entry.stamp.index);
             for &((position, start), _) in
-                self.drops.iter().filter(|(place, _)| place.0 == entry.stamp.index)
+                self.drops[first..].iter().take_while(|(place, _)| place.0 == entry.stamp.index)
             {
                 let rest = entry.changes().enumerate().skip(start + 1);
                 for (number, change) in
                     rest.take_while(|(_, change)| IndexDrop::of(*change).is_none())
                 {
                     if let Change::Delete { db, key, .. } = change {
-                        self.cuts.insert(KeyId::of(db, key), (position, number));
+                        self.cuts.entry(KeyId::of(db, key)).or_insert((position, number));
                     }
                 }
             }
