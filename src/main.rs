@@ -24,6 +24,7 @@
 //! A request runs to its end within one turn. If that takes long, the keepalive thread (`os/network/keepalive/`) sends
 //! [`node::Busy`] frames, and the nodes postpone their elections and deadlines (`node/handlers/busy.rs`). The reactor
 //! also lends the node a clock, which it reads to time commands, and to stop scripts at `script-timeout`.
+//! Long searches pause between turns instead, and KEYS and FT.DROPINDEX work in slices.
 //!
 //! # The path of a SET in a strong database
 //!
@@ -69,7 +70,7 @@
 //! |---|---|---|
 //! | `json` | JSON documents: their encoding, text, paths and changes | all other crates |
 //! | `search` | search indexes, queries, aggregations and cursors | tables, logs, users |
-//! | `store` | tables, changes, their undo, and snapshots | commands, the layouts of types |
+//! | `store` | tables, changes, their undo, snapshots, and paused searches | commands, the layouts of types |
 //! | `rdb` | Redis' RDB files, and the payloads of DUMP | commands, the layouts of types |
 //! | [`data`] | data types, commands, users, Lua: Redis as a pure library | nodes, logs |
 //!

@@ -34,7 +34,7 @@ impl fmt::Debug for Document<'_> {
 /// Says whether a user may read a key.
 pub type KeyTest<'a> = &'a dyn Fn(&[u8]) -> bool;
 
-/// Returns the paths that will be evaluated in a JSON document. None stands for all of it.
+/// Returns the paths that will be evaluated in a JSON document. An empty list stands for the whole document.
 pub type Paths<'a> = &'a dyn Fn() -> Vec<&'a json::Path>;
 
 /// The keys as one request sees them.

@@ -239,7 +239,7 @@ impl<'t> TermRun<'t> {
         None
     }
 
-    /// Whether the run has a term that is not before its first.
+    /// Whether a term belongs to the run. It must not sort before the term with which the run begins.
     pub(crate) fn has(self, term: &[u8]) -> bool {
         let Some(rest) = term.strip_prefix(self.prefix) else { return false };
         self.end.is_none_or(|end| rest < end.encode_utf8(&mut [0; 4]).as_bytes())

@@ -25,6 +25,7 @@
 //! | `waiters` | which clients are blocked on which key |
 //! | `due` | which blocked clients are to be run again |
 //! | `listing` | KEYS in slices |
+//! | `paused_search` | the search for which a batch waits |
 
 mod access;
 mod due;
