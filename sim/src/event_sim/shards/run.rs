@@ -19,7 +19,7 @@ use super::{
     members::Replacements,
     model::Action,
     observer::{Observer, Progress},
-    older_disks::{self, Copies},
+    older_disks::{self, Copies, UncommittedIds},
     operator::Operator,
     pubsub::{ENABLE_KEYSPACE_EVENTS, PubSub},
     redirects::SlotMapCheck,
@@ -67,6 +67,7 @@ struct Run<'a> {
     steps: u64,
     /// The disks that a shard goes back to at the end.
     copies: Option<Copies>,
+    uncommitted_ids: UncommittedIds,
     /// What has started from older disks, once that phase is over.
     rolled_back: Option<OlderDisks>,
     /// The nodes of clusters that are or were shards.
@@ -96,6 +97,7 @@ pub fn run(case: &Case, shards: &Shards, events: bool) -> Report {
         waits: WaitClient::new(setup),
         steps: 0,
         copies: None,
+        uncommitted_ids: UncommittedIds::default(),
         rolled_back: None,
         open: Vec::from_iter(0..shards.size),
         losses: 0,
@@ -200,13 +202,14 @@ impl Run<'_> {
 
     /// Copies the disks of a shard if that is due. Copies from before a change of members would name other addresses.
     fn maybe_copy_disks(&mut self, node: usize) {
+        self.uncommitted_ids.observe(&self.world, node);
         if self.replacements.unfinished().is_some() {
             self.copies = None;
         } else if let Some(OlderDisks::OfShard { after_steps, .. }) = self.setup.shards.older_disks
             && after_steps <= self.steps
             && self.copies.is_none()
         {
-            self.copies = Copies::take(&self.world, node);
+            self.copies = Copies::take(&self.world, node, &self.uncommitted_ids);
         }
     }
 

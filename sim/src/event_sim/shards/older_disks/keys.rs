@@ -51,8 +51,13 @@ impl Keys {
         Self { all, last_number: 0 }
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.all.iter().all(|key| key.pending.is_none())
+    /// Describes a request that has no reply yet.
+    pub(super) fn unanswered(&self) -> Option<String> {
+        self.all.iter().find_map(|key| {
+            let (connection, value) = key.pending.as_ref()?;
+            let (node, request, db) = (connection.node, key.request(*value), key.db);
+            Some(format!("n{node} does not answer {request} in database {db}"))
+        })
     }
 
     /// Checks the replies that have arrived, and sends further requests to some of `nodes`.

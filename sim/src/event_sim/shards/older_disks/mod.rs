@@ -19,7 +19,7 @@ use crate::{
     oracle::{Failure, Kind},
 };
 pub(super) use member::{diverge, repair_disks};
-pub(super) use shard::Copies;
+pub(super) use shard::{Copies, UncommittedIds};
 
 /// Timeout of each stage.
 const TIMEOUT: u64 = 20_000 * MS;

@@ -4,7 +4,7 @@
 //! value of them, if its copies list their owner. In the end each slot must be served again, for which an operator may
 //! have to send SHARDS RECOVER.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use base::shards::{Phase, ShardId, ShardState};
 use data::command::op::Answer;
@@ -32,20 +32,43 @@ const PATIENCE: u64 = 1500 * MS;
 const REMOVAL_PERCENT: u64 = 40;
 const REMOVAL_HOPS_MAX: u64 = 60;
 
+/// The id of a cluster, and that of a shard in it.
+type Id = (u64, ShardId);
+
+/// The ids that shards have logged and never committed, each with the shard's first node. A disk may still have such an
+/// id after its node has undone the entry.
+#[derive(Debug, Default)]
+pub(in crate::event_sim::shards) struct UncommittedIds(BTreeSet<(usize, Id)>);
+
+impl UncommittedIds {
+    /// Must be called whenever the cluster of `node` has logged or committed a shard state.
+    pub(in crate::event_sim::shards) fn observe(&mut self, world: &World<'_>, node: usize) {
+        let nodes = world.case.cluster_of(node);
+        self.0.extend(logged_ids(world, node).into_iter().map(|id| (nodes.start, id)));
+        for committed in nodes.clone().filter_map(|node| shard_state(world, node)) {
+            self.0.remove(&(nodes.start, (committed.assignment.cluster, committed.me)));
+        }
+    }
+}
+
 /// The disks of all members of a shard at one moment.
 #[derive(Debug)]
 pub(in crate::event_sim::shards) struct Copies {
     nodes: Range<usize>,
     disks: Vec<MemoryDisk>,
     /// The ids that the members had logged for their shard.
-    ids: Vec<(u64, ShardId)>,
+    ids: Vec<Id>,
     /// The shards that all members have committed to their target assignment.
     listed: Vec<ShardId>,
 }
 
 impl Copies {
     /// Copies the disks of the cluster of `node`, unless one of them lacks data.
-    pub(in crate::event_sim::shards) fn take(world: &World<'_>, node: usize) -> Option<Self> {
+    pub(in crate::event_sim::shards) fn take(
+        world: &World<'_>,
+        node: usize,
+        uncommitted: &UncommittedIds,
+    ) -> Option<Self> {
         let nodes = Some(world.case.cluster_of(node)).filter(|_| world.is_intact(node))?;
         let disks = world.hosts[nodes.clone()].iter().map(|host| host.drive.copy()).collect();
         let is_listed = |id: &ShardId| {
@@ -56,7 +79,11 @@ impl Copies {
         };
         let shards = shard_state(world, node).into_iter().flat_map(|own| &own.assignment.shards);
         let listed = shards.map(|shard| shard.id).filter(is_listed).collect();
-        Some(Self { ids: logged_ids(world, node), nodes, disks, listed })
+        let mut ids = logged_ids(world, node);
+        ids.extend(
+            uncommitted.0.iter().filter(|(first, _)| *first == nodes.start).map(|(_, id)| *id),
+        );
+        Some(Self { ids, nodes, disks, listed })
     }
 
     /// Whether the shard has got another id since, or its cluster has. No other shard would recognise these disks.
@@ -118,7 +145,7 @@ fn shard_state<'w>(world: &'w World<'_>, node: usize) -> Option<&'w ShardState> 
     world.node(node).and_then(Node::shard_state)
 }
 
-fn logged_ids(world: &World<'_>, node: usize) -> Vec<(u64, ShardId)> {
+fn logged_ids(world: &World<'_>, node: usize) -> Vec<Id> {
     let logged =
         world.case.cluster_of(node).filter_map(|id| world.node(id)?.tables().shard_state());
     logged.map(|own| (own.assignment.cluster, own.me)).collect()
@@ -167,7 +194,8 @@ fn settle(
         log_changes(world, &mut seen);
         let why = unsettled(world);
         keys.run(world, if why.is_some() { nodes } else { &[] }, chance)?;
-        if why.is_none() && keys.is_idle() && all_serve(world)? {
+        let why = why.or_else(|| keys.unanswered());
+        if why.is_none() && all_serve(world)? {
             return Ok(());
         } else if world.now_us() >= end {
             let detail = why.unwrap_or_else(|| "some shard does not serve".to_owned());
