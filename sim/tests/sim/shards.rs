@@ -162,6 +162,19 @@ fn a_removal_ends_although_a_shard_goes_back_to_older_disks() {
 }
 
 #[test]
+fn a_write_that_was_relayed_before_a_rollback_gets_an_answer() {
+    let json = include_str!("../../cases/exact/write_relayed_before_a_rollback.json");
+    assert_eq!(failure(json), None);
+    plant(Some(Mutant::IgnoresInquiryFromLostLog));
+    assert_eq!(failure(json).map(|failure| failure.oracle), Some("older disks"));
+}
+
+#[test]
+fn disks_with_an_undone_cluster_id_are_not_used_for_a_rollback() {
+    assert_eq!(failure(include_str!("regressions/undone_cluster_id.json")), None);
+}
+
+#[test]
 fn a_shard_on_older_disks_ends_a_move_from_a_removed_one() {
     assert_eq!(failure(include_str!("../../cases/exact/move_from_a_removed_shard.json")), None);
 }

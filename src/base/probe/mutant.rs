@@ -564,6 +564,8 @@ named! {
         IgnoresLaterOwners => "ignores_later_owners",
         /// S11: a shard drops slots that no other shard has.
         DropsUnclaimed => "drops_unclaimed",
+        /// S11: a rolled-back shard never answers a question about a write that was relayed before the rollback.
+        IgnoresInquiryFromLostLog => "ignores_inquiry_from_lost_log",
         /// S11: a shard does not report that it has lost slots.
         HidesOrphans => "hides_orphans",
         /// S11: a cluster without shard state serves all slots, although running shards list it as a shard.

@@ -454,11 +454,16 @@ impl Engine {
         since: Index,
         tables: &Tables,
     ) {
-        if let Some(leader) =
-            self.serving_term().filter(|own| term <= *own).and_then(|own| self.leader_of(own))
-        {
+        let (Some(own), Some(leader)) = (self.serving_term(), self.leader.as_deref_mut()) else {
+            return;
+        };
+        if term <= own && since <= self.log.raft.last().index {
             leader.cancel(RequestId::of_origin(origin, number), tables);
             leader.origins.on_inquiry(origin, number, since);
+        } else if !planted(Mutant::IgnoresInquiryFromLostLog) {
+            // If this leader has not been deposed, its shard was rolled back, and no later leader knows more.
+            let due = Due::Confirmed(self.log.raft.confirm(), Version::NONE);
+            leader.origins.respond(due, origin, number, Response::Unknown);
         }
     }
 

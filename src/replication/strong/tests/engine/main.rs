@@ -4,6 +4,7 @@ mod cluster;
 
 use cluster::{Cluster, ORIGIN};
 use quorate_strong::Response;
+use raft::{Index, Term};
 
 #[test]
 fn a_batch_has_the_same_replies_wherever_its_client_is() {
@@ -157,6 +158,25 @@ fn the_next_leader_knows_the_replies_to_a_relayed_write() {
     cluster.run(50);
     assert_eq!(cluster.relayed_replies(1), ":1");
     assert!(matches!(cluster.response(2), Some(Response::Replies(none)) if none.is_empty()));
+}
+
+#[test]
+fn a_write_that_was_relayed_beyond_the_log_is_in_doubt_once_the_leader_is_confirmed() {
+    let mut cluster = Cluster::new();
+    let leader = cluster.leader();
+    let (term, last) =
+        (cluster.engine(leader).raft().term(), cluster.engine(leader).applied().index);
+    let mut answer = |is_isolated: bool, term: Term, since: Index| {
+        cluster.isolate(is_isolated.then_some(leader));
+        cluster.with(leader, |engine, turn| {
+            engine.handle_inquiry((ORIGIN, term, 1), since, turn.tables)
+        });
+        cluster.run(50);
+        cluster.response(1)
+    };
+    assert!(matches!(answer(false, Term(term.0 + 1), last), Some(Response::Unknown)));
+    assert!(matches!(answer(false, term, Index(last.0 + 100)), Some(Response::Unknown)));
+    assert!(answer(true, Term(term.0 + 1), last).is_none());
 }
 
 #[test]
