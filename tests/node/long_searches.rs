@@ -103,6 +103,23 @@ fn many_searches_take_turns_and_leave_nothing_behind() {
 }
 
 #[test]
+fn info_shows_the_searches_that_hold_an_index() {
+    let stage = &mut filled(1);
+    let leader = stage.leader(0);
+    let shows = |stage: &mut Stage, count: usize| {
+        let client = stage.send(leader, "INFO clients");
+        assert!(stage.run_until(1000, |stage| stage.cluster.peek_received(client) > 0));
+        let info = String::from_utf8(stage.cluster.take_received(client)).unwrap();
+        info.contains(&format!("running_searches:{count}\r\nindexes_held_by_searches:{count}\r\n"))
+    };
+    begin(stage, leader, SUM);
+    meanwhile(stage, leader, TRANSFER);
+    assert!(shows(stage, 1));
+    stage.run(1000);
+    assert!(shows(stage, 0));
+}
+
+#[test]
 fn a_transaction_that_searches_its_own_write_ends_the_paused_searches_first() {
     let stage = &mut filled(1);
     let (leader, follower) = (stage.leader(0), stage.followers(0)[0]);
@@ -111,6 +128,25 @@ fn a_transaction_that_searches_its_own_write_ends_the_paused_searches_first() {
         let reply = stage.ask(node, &format!("MULTI;HSET {{d}}new{node} m 5;{SUM};EXEC"));
         assert_eq!(reply, format!("+OK +QUEUED +QUEUED :1 :1 sum {}", sum + 5));
         assert_eq!(stage.heard(client), format!(":1 sum {sum}"));
+    }
+}
+
+#[test]
+fn a_search_fails_if_the_documents_that_it_keeps_take_too_much_memory() {
+    for (deleted, reply) in [(10, ":1 sum 3000"), (200, "-OOM")] {
+        let stage = &mut filled(1);
+        let (leader, text) = (stage.leader(0), "x".repeat(10_000));
+        let (node, _) = stage.cluster.drive(leader).unwrap();
+        let mut settings = *node.settings();
+        settings.requests.work_size_max = 1 << 20;
+        node.set_settings(settings);
+        for at in 0..deleted {
+            assert_eq!(stage.ask(leader, &format!("HSET {{d}}{at} text {text}")), ":1");
+        }
+        let client = begin(stage, leader, SUM);
+        let keys = String::from_iter((0..deleted).map(|at| format!(" {{d}}{at}")));
+        stage.send(leader, &format!("DEL{keys}"));
+        assert_eq!(stage.heard(client), reply);
     }
 }
 
@@ -165,6 +201,22 @@ fn a_large_index_is_dropped_in_slices_by_whichever_node_leads() {
     stage.kill(leader);
     stage.run(3000);
     assert_eq!(stage.heard(client), "+OK :7");
+}
+
+#[test]
+fn a_drop_begins_again_if_its_index_is_replaced() {
+    holds_but_not_with(Mutant::DropKeepsCursor, || {
+        let stage = &mut filled(1);
+        let leader = stage.leader(0);
+        stage.send(leader, &String::from_iter((0..DOCUMENTS).map(|at| format!("HSET e{at} n 1;"))));
+        stage.run(1000);
+        let (client, all) = (stage.send(leader, "FT.DROPINDEX i DD"), keys(stage, leader));
+        assert!(stage.run_until(1000, |stage| keys(stage, leader) < all - 20));
+        stage.send(leader, "MULTI;FT.DROPINDEX i;FT.CREATE i PREFIX 1 e SCHEMA n NUMERIC;EXEC");
+        stage.run(3000);
+        assert_eq!(stage.heard(client), "+OK");
+        stage.ask(leader, "KEYS e*;FT._LIST;PING") == "+PONG"
+    });
 }
 
 #[test]

@@ -424,6 +424,8 @@ named! {
         SearchReadsLaterDocuments => "search_reads_later_documents",
         /// A search that a leader has begun goes on after its term.
         SearchOutlivesTerm => "search_outlives_term",
+        /// FT.DROPINDEX DD continues its scan although another index has taken the name.
+        DropKeepsCursor => "drop_keeps_cursor",
         /// The vector that takes the place of a removed one gets the code of that.
         KeepsRemovedCode => "keeps_removed_code",
         /// An index grows beyond the limit on memory.

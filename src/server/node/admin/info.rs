@@ -171,6 +171,10 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     let (all, until_deleted) = node.strong.blocking_keys();
     line(text, format_args!("total_blocking_keys:{all}"));
     line(text, format_args!("total_blocking_keys_on_nokey:{until_deleted}"));
+    let indexes = node.tables().indexes();
+    let frozen = indexes.all.iter().filter(|index| index.is_frozen()).count();
+    line(text, format_args!("running_searches:{}", indexes.searches.running()));
+    line(text, format_args!("indexes_held_by_searches:{frozen}"));
     // Redis does not report a pause, so these fields have Valkey's names.
     let (actions, end) = match node.clients.client_pause.current() {
         Some((PauseMode::All, end)) => ("all", end),

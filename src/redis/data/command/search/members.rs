@@ -14,6 +14,7 @@ use super::{
 use crate::{command::parse::Checked, tx::Tx};
 use base::{
     meter::Meter,
+    probe::{Mutant, planted},
     record::fields::{Body, Fields},
 };
 use search::{Definition, Work};
@@ -70,15 +71,16 @@ fn has_expired(index: &LocalIndex, tables: &Tables, key: &[u8]) -> bool {
 
 /// Scans all keys, or those of the next slice.
 fn scanned(tx: &Tx<'_>, definition: &Definition, is_sliced: bool) -> Checked<'static, Members> {
-    let next = tx.block_state().and_then(decode).unwrap_or_default();
+    let index = tx.peek_tables().indexes().get(definition.name());
+    let (number, removal_steps) =
+        index.map_or((0, 0), |index| (index.number, index.contents.removal_steps()));
+    let next = tx.block_state().and_then(|state| decode(state, number)).unwrap_or_default();
     let (mut scan, mut keys) = (Scan { next: Some(next), found: Vec::new() }, Vec::new());
     let mut work = Pace::slice(tx.index_slice);
-    let index = tx.peek_tables().indexes().get(definition.name());
-    let removal_steps = index.map_or(0, |index| index.contents.removal_steps());
     while let Some(next) = scan.next {
         if work.is_spent() && is_sliced {
             return Ok(match tx.block_state() {
-                Some(_) => Members { keys, rest: Some(encode(next)) },
+                Some(_) => Members { keys, rest: Some(encode(number, next)) },
                 None => Members { keys: Vec::new(), rest: Some(Vec::new()) },
             });
         } else if work.is_spent() {
@@ -116,13 +118,17 @@ fn is_member(tx: &Tx<'_>, definition: &Definition, key: &[u8]) -> Checked<'stati
     Ok(is_member.ok_or_else(|| tx.meter.exceed(tx.meter.too_large()))?)
 }
 
-fn encode((slot, cursor): (u32, PageCursor)) -> Vec<u8> {
+fn encode(index_number: u64, (slot, cursor): (u32, PageCursor)) -> Vec<u8> {
     let (mut state, (layout, next)) = (Vec::new(), cursor.to_pair());
-    Body::of(&mut state).u32(slot).u64(layout).u64(next);
+    Body::of(&mut state).u64(index_number).u32(slot).u64(layout).u64(next);
     state
 }
 
-fn decode(state: &[u8]) -> Option<(u32, PageCursor)> {
+/// Returns `None` for the cursor of an earlier index with the same name, which may have passed documents of this one.
+fn decode(state: &[u8], index_number: u64) -> Option<(u32, PageCursor)> {
     let mut fields = Fields::of(state);
+    if fields.u64()? != index_number && !planted(Mutant::DropKeepsCursor) {
+        return None;
+    }
     Some((fields.u32()?, PageCursor::from_pair((fields.u64()?, fields.u64()?))))
 }
