@@ -175,6 +175,11 @@ fn disks_with_an_undone_cluster_id_are_not_used_for_a_rollback() {
 }
 
 #[test]
+fn a_first_shard_on_older_disks_recovers_after_all_others_were_removed() {
+    assert_eq!(failure(include_str!("regressions/rollback_after_the_last_removal.json")), None);
+}
+
+#[test]
 fn a_shard_on_older_disks_ends_a_move_from_a_removed_one() {
     assert_eq!(failure(include_str!("../../cases/exact/move_from_a_removed_shard.json")), None);
 }

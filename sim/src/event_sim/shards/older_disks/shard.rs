@@ -195,7 +195,8 @@ fn settle(
         let why = unsettled(world);
         keys.run(world, if why.is_some() { nodes } else { &[] }, chance)?;
         let why = why.or_else(|| keys.unanswered());
-        if why.is_none() && all_serve(world)? {
+        // A node has no committed shard state until its shard has a leader, for which DBSIZE waits.
+        if why.is_none() && all_serve(world)? && unsettled(world).is_none() {
             return Ok(());
         } else if world.now_us() >= end {
             let detail = why.unwrap_or_else(|| "some shard does not serve".to_owned());
