@@ -220,6 +220,24 @@ fn a_drop_begins_again_if_its_index_is_replaced() {
 }
 
 #[test]
+fn a_drop_that_fails_after_its_first_slice_is_in_doubt() {
+    for interruption in ["FT.DROPINDEX i", "ACL SETUSER u resetkeys"] {
+        holds_but_not_with(Mutant::HidesPartialDrop, || {
+            let stage = &mut filled(1);
+            let (leader, follower) = (stage.leader(0), stage.followers(0)[0]);
+            let client = stage.send(follower, "ACL SETUSER u on nopass ~* +@all;AUTH u any");
+            stage.run(100);
+            assert_eq!(stage.heard(client), "+OK +OK");
+            let all = keys(stage, follower);
+            stage.send_more(client, "FT.DROPINDEX i DD");
+            assert!(stage.run_until(1000, |stage| keys(stage, follower) < all - 20));
+            stage.send(leader, interruption);
+            stage.heard(client) == "-INDOUBT"
+        });
+    }
+}
+
+#[test]
 fn a_drop_that_has_lost_its_majority_is_in_doubt() {
     for at_leader in [true, false] {
         let stage = &mut filled(1);

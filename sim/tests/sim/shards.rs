@@ -180,6 +180,14 @@ fn a_first_shard_on_older_disks_recovers_after_all_others_were_removed() {
 }
 
 #[test]
+fn a_drop_whose_index_is_dropped_between_its_slices_is_in_doubt() {
+    let json = include_str!("regressions/index_dropped_between_slices.json");
+    assert_eq!(failure(json), None);
+    plant(Some(Mutant::HidesPartialDrop));
+    assert_eq!(failure(json).map(|failure| failure.oracle), Some("search"));
+}
+
+#[test]
 fn a_shard_on_older_disks_ends_a_move_from_a_removed_one() {
     assert_eq!(failure(include_str!("../../cases/exact/move_from_a_removed_shard.json")), None);
 }

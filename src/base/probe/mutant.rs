@@ -426,6 +426,8 @@ named! {
         SearchOutlivesTerm => "search_outlives_term",
         /// FT.DROPINDEX DD continues its scan although another index has taken the name.
         DropKeepsCursor => "drop_keeps_cursor",
+        /// FT.DROPINDEX DD answers with an ordinary error, although it has deleted documents.
+        HidesPartialDrop => "hides_partial_drop",
         /// The vector that takes the place of a removed one gets the code of that.
         KeepsRemovedCode => "keeps_removed_code",
         /// An index grows beyond the limit on memory.

@@ -26,6 +26,7 @@
 //! | `due` | which blocked clients are to be run again |
 //! | `listing` | KEYS in slices |
 //! | `paused_search` | the search for which a batch waits |
+//! | `sliced_drop` | the error of an FT.DROPINDEX that has already deleted documents |
 
 mod access;
 mod due;
@@ -47,6 +48,7 @@ mod requests;
 mod route;
 mod run;
 mod script;
+mod sliced_drop;
 mod timing;
 mod users;
 mod waiters;

@@ -10,7 +10,7 @@ use super::{
     route::{
         CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, NESTED_SEARCH, UNANNOUNCED, Verdict,
     },
-    script,
+    script, sliced_drop,
     timing::Timing,
     users,
 };
@@ -119,6 +119,9 @@ impl Requests {
                 tx.show_command(Some(self.called(at).number));
                 if let Err(stop) = self.run_one(at, tx, lua, replies) {
                     break 'requests stop;
+                }
+                if tx.block_state().is_some() {
+                    sliced_drop::mark_in_doubt(self, tx, replies);
                 }
                 if let Some(nanos) = watch.lap() {
                     replies.timing.push(nanos);
