@@ -34,3 +34,8 @@ fn a_node_that_catches_up_takes_no_deleted_value_from_the_stream_of_its_source()
 fn a_link_that_is_slower_than_requests_may_be_need_not_show_in_the_status() {
     assert_eq!(failure(include_str!("regressions/link_slower_than_requests.json")), None);
 }
+
+#[test]
+fn two_candidates_that_each_see_the_other_go_first_elect_a_leader() {
+    assert_eq!(failure(include_str!("regressions/priorities_known_differently.json")), None);
+}

@@ -184,8 +184,11 @@ impl Raft {
             self.pre_vote = None;
             self.wait(now, silence, rng);
         } else if is_granted && is_up_to_date && (last > own || self.goes_first(from)) {
-            // If two members ask for pre-votes at once, one of them yields.
-            self.pre_vote = None;
+            // If two members ask for pre-votes at once, at most one of them yields. They may know different priorities,
+            // and each see the other go first, so the ids must agree with that order.
+            if last > own || from < self.local.me {
+                self.pre_vote = None;
+            }
             self.election_deadline =
                 self.election_deadline.map(|at| Timer(at.0.max(now + stagger)));
         }
