@@ -39,3 +39,8 @@ fn a_link_that_is_slower_than_requests_may_be_need_not_show_in_the_status() {
 fn two_candidates_that_each_see_the_other_go_first_elect_a_leader() {
     assert_eq!(failure(include_str!("regressions/priorities_known_differently.json")), None);
 }
+
+#[test]
+fn a_new_directory_with_the_incarnation_of_a_copy_is_not_fenced() {
+    assert_eq!(failure(include_str!("regressions/new_disk_numbered_like_a_copy.json")), None);
+}

@@ -97,6 +97,12 @@ impl Node {
         let (known, theirs) = (self.members.address(from), hello.incarnation);
         let taken = format!("{name} says that it is {from}, but {own} has that member at {known}");
         if peer.callers.is_duplicate(theirs) {
+            // A new directory takes its id and its first incarnation from the clock, so it may have the number of a
+            // copy by chance. If it is that copy, it is found again under its next number.
+            if hello.directory_id == theirs {
+                let reason = format!("{name} is of incarnation {theirs}, which a copy has used");
+                return Some((theirs.saturating_add(1), reason));
+            }
             let address = known.to_string();
             self.links
                 .send(link, &Frame::Duplicate { incarnation: theirs, address: address.as_bytes() });
