@@ -44,3 +44,8 @@ fn two_candidates_that_each_see_the_other_go_first_elect_a_leader() {
 fn a_new_directory_with_the_incarnation_of_a_copy_is_not_fenced() {
     assert_eq!(failure(include_str!("regressions/new_disk_numbered_like_a_copy.json")), None);
 }
+
+#[test]
+fn a_snapshot_on_a_slow_link_stays_within_the_memory_of_the_leader() {
+    assert_eq!(failure(include_str!("regressions/snapshot_fills_a_link.json")), None);
+}

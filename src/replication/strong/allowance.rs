@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Allowance {
     /// Entries that are uncommitted or not on this node's disk, at which a leader runs no more writes. Also the
-    /// replies and changes of one turn.
+    /// replies and changes of one turn, and the parts of a snapshot on their way to one follower.
     pub unsettled: u64,
     /// Entries that stay in memory for a member that lacks them, and for one that was sent a snapshot.
     pub kept: u64,

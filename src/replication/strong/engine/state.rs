@@ -431,8 +431,9 @@ impl Engine {
             let writer = self.log.begin_snapshot(turn.tables);
             self.snapshots.begin(to, snapshot.last.index, writer, turn.tables);
         }
-        let size = self.log.limits.checkpoint_slice;
-        self.snapshots.run(turn.now.mono, &mut self.log.raft, turn.tables, &mut self.post, size);
+        let (now, raft) = (turn.now.mono, &mut self.log.raft);
+        let (size, allowed) = (self.log.limits.checkpoint_slice, self.log.allowance.unsettled);
+        self.snapshots.run(now, raft, turn.tables, &mut self.post, size, allowed);
     }
 }
 

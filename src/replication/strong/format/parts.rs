@@ -193,6 +193,11 @@ impl SnapshotWriter {
         self.is_done
     }
 
+    /// Whether a part has followed the first one.
+    pub(crate) const fn has_written_keys(&self) -> bool {
+        self.parts > 0
+    }
+
     /// Appends the next part, of about `size` bytes.
     pub(crate) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
         if !self.first.is_empty() {

@@ -17,7 +17,7 @@ use base::{
 use data::store::strong::Tables;
 use raft::{Index, Raft};
 
-/// Maximum bytes of a snapshot that are sent but not yet acknowledged by the follower.
+/// Maximum bytes of a snapshot that are sent but not yet acknowledged by the follower, if the memory allows that many.
 const WINDOW: u64 = 4 * 1024 * 1024;
 /// Maximum number of snapshot parts sent to one follower per turn.
 const PARTS_PER_TURN: usize = 4;
@@ -49,6 +49,8 @@ pub(crate) enum Content {
 pub(crate) struct SnapshotSends {
     all: Vec<SnapshotSend>,
     last_number: u64,
+    /// The unacknowledged bytes at which a transfer waits.
+    window: u64,
     pauses: Pauses,
 }
 
@@ -79,8 +81,10 @@ struct SnapshotSend {
 }
 
 impl SnapshotSend {
-    const fn can_send(&self) -> bool {
-        !self.writer.is_done() && self.ends_at.is_none() && self.sent < self.received + WINDOW
+    const fn can_send(&self, window: u64) -> bool {
+        // A follower acknowledges only the parts with keys.
+        let has_room = self.sent <= self.received + window || !self.writer.has_written_keys();
+        !self.writer.is_done() && self.ends_at.is_none() && has_room
     }
 }
 
@@ -141,11 +145,12 @@ impl SnapshotSends {
         let next_part_at = Some(self.pauses.next_part_at);
         self.all
             .iter()
-            .filter_map(|send| if send.can_send() { next_part_at } else { send.ends_at })
+            .filter_map(|send| if send.can_send(self.window) { next_part_at } else { send.ends_at })
             .min()
     }
 
     /// Ends the transfers that Raft has stopped asking for, and sends the next parts of the others, `size` bytes each.
+    /// `allowed` is the memory for the parts on their way to one follower.
     pub(crate) fn run(
         &mut self,
         now: Instant,
@@ -153,10 +158,12 @@ impl SnapshotSends {
         tables: &mut Tables,
         post: &mut Post,
         size: usize,
+        allowed: u64,
     ) {
         if self.all.is_empty() {
             return;
         }
+        self.window = allowed.min(WINDOW);
         let parts = self.parts_due(now, raft);
         self.all.retain_mut(|send| {
             if send.ends_at.is_some_and(|at| at <= now)
@@ -169,7 +176,7 @@ impl SnapshotSends {
                 send.writer.abandon(tables);
             }
             for _ in 0..parts {
-                if goes_on && send.can_send() {
+                if goes_on && send.can_send(self.window) {
                     post.send_with(
                         send.to,
                         &Message::Snapshot { term: raft.term(), number: send.number, part: &[] },
@@ -191,7 +198,7 @@ impl SnapshotSends {
             return 0;
         }
         let is_ahead = |send: &SnapshotSend| {
-            !send.can_send() || send.sent >= LEAD_MIN * raft.size_after(send.index)
+            !send.can_send(self.window) || send.sent >= LEAD_MIN * raft.size_after(send.index)
         };
         if now >= self.pauses.busy_until || !self.all.iter().all(is_ahead) {
             return PARTS_PER_TURN;
