@@ -106,17 +106,18 @@ fn many_searches_take_turns_and_leave_nothing_behind() {
 fn info_shows_the_searches_that_hold_an_index() {
     let stage = &mut filled(1);
     let leader = stage.leader(0);
-    let shows = |stage: &mut Stage, count: usize| {
+    let shows = |stage: &mut Stage, running: usize, held: usize| {
         let client = stage.send(leader, "INFO clients");
         assert!(stage.run_until(1000, |stage| stage.cluster.peek_received(client) > 0));
         let info = String::from_utf8(stage.cluster.take_received(client)).unwrap();
-        info.contains(&format!("running_searches:{count}\r\nindexes_held_by_searches:{count}\r\n"))
+        info.contains(&format!("running_searches:{running}\r\nindexes_held_by_searches:{held}\r\n"))
     };
     begin(stage, leader, SUM);
+    assert!(shows(stage, 1, 0));
     meanwhile(stage, leader, TRANSFER);
-    assert!(shows(stage, 1));
+    assert!(shows(stage, 1, 1));
     stage.run(1000);
-    assert!(shows(stage, 0));
+    assert!(shows(stage, 0, 0));
 }
 
 #[test]
