@@ -93,10 +93,16 @@ impl Case {
 
     /// Whether the only fault separates two nodes of a sound cluster, whose requests outlast a hand-over to a third.
     fn has_only_a_broken_link(&self) -> bool {
-        let Timing { request, progress, .. } = self.config.timing;
+        let (config, Timing { request, progress, silence, .. }) =
+            (&self.config, self.config.timing);
+        // A leader gives up a hand-over if the successor needs too long for the writes under way, which may be two
+        // values of each client.
+        let unsent = 2 * config.clients as u64 * self.largest_value();
+        let sending_ms = unsent / config.limits.entries_window * 2 * config.slowest_ms();
         self.faults.len() == 1
+            && sending_ms < silence.0
             && self.has_only_one_by_one(&[FaultClass::Partition])
-            && request.min(progress).0 >= self.config.hand_over_ms()
+            && request.min(progress).0 >= config.hand_over_ms()
     }
 
     /// Whether the only fault is one disk that is slow or hangs, or one slow disk and then the kill of another node. No

@@ -16,6 +16,7 @@ use crate::{
     oracle::{DisasterLoss, wait},
     trace::EventKind,
 };
+use base::members::{Members, Stage};
 use node::LinkId;
 use std::{collections::VecDeque, ops::Range};
 
@@ -341,8 +342,12 @@ impl World<'_> {
         // requests can be the shorter one.
         let is_link_too_slow =
             || 4 * self.net.added_latency_max_us() >= self.case.config.timing.request.0 * 1000;
+        // A node refuses its clients in the last stage of its removal. It shows that as the reason why it is not ready.
+        let is_leaving =
+            |it: &Members| it.configuration().stage == Stage::Joint && !it.own().stays();
         let names_problem = || {
-            host.node.as_ref().is_none_or(|it| !it.problem_names(now).is_empty())
+            let node = host.node.as_ref();
+            node.is_none_or(|it| !it.problem_names(now).is_empty() || is_leaving(it.members()))
                 || is_link_too_slow()
         };
         let judged = self.refusals.check(entry, host.incarnation, names_problem);

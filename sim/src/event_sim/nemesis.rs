@@ -454,8 +454,10 @@ impl World<'_> {
     /// Kills a process and removes the end of its log. Data that was not synced is lost as in a
     /// power failure. Synced data is removed only if the others have it.
     fn shorten_log(&mut self, node: usize, cut: bool) {
-        let cut = cut && self.may_lose(node) && !self.hosts[node].drive.is_harmed();
+        let may_lose = self.may_lose(node);
         self.go_down(node, true);
+        // The last write of the process may have been misdirected.
+        let cut = cut && may_lose && !self.hosts[node].drive.is_harmed();
         let mut chance = self.disk_chance(node);
         if self.hosts[node].drive.shorten(&mut chance, cut) {
             self.hosts[node].lose();

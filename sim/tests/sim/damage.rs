@@ -64,6 +64,11 @@ fn a_node_repairs_a_cut_log_whose_length_its_machine_has_forgotten() {
 }
 
 #[test]
+fn a_log_is_not_cut_after_a_last_write_that_was_misdirected() {
+    assert_eq!(failure(include_str!("regressions/misdirected_write_before_a_cut.json")), None);
+}
+
+#[test]
 fn a_flipped_bit_is_repaired_before_a_member_votes_with_an_older_disk() {
     assert_eq!(failure(include_str!("regressions/damage_before_an_older_disk.json")), None);
 }

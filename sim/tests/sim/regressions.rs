@@ -49,3 +49,8 @@ fn a_new_directory_with_the_incarnation_of_a_copy_is_not_fenced() {
 fn a_snapshot_on_a_slow_link_stays_within_the_memory_of_the_leader() {
     assert_eq!(failure(include_str!("regressions/snapshot_fills_a_link.json")), None);
 }
+
+#[test]
+fn a_hand_over_that_waits_too_long_for_a_large_write_may_fail() {
+    assert_eq!(failure(include_str!("regressions/hand_over_behind_a_large_write.json")), None);
+}

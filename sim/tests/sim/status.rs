@@ -45,6 +45,11 @@ fn a_leader_learns_of_a_stalled_disk_that_holds_back_the_frames_of_its_follower(
     assert_eq!(failure(include_str!("regressions/stall_behind_held_frames.json")), None);
 }
 
+#[test]
+fn a_leaving_node_whose_removal_waits_for_another_member_needs_no_problem() {
+    assert_eq!(failure(include_str!("regressions/removal_waits_for_another_member.json")), None);
+}
+
 /// Node 2 learns of a horizon that only node 0 has, and node 0 stops for good before node 2 has caught up.
 const LOST_HORIZON: &str = include_str!("regressions/horizon_of_a_lost_member.json");
 
