@@ -29,8 +29,8 @@ const PIECE_MIN: usize = 500;
 
 /// A link counts as narrow if its window is smaller than this.
 const NARROW_BYTES: usize = 1000;
-/// A turn of this length is as long as the longest period of a checkpoint's pace.
-const LONG_TURN_US: u64 = 100_000;
+/// With turns of this length, a checkpoint in the smallest slices can take ten seconds.
+const LONG_TURN_US: u64 = 25_000;
 
 impl Disks {
     const SLOW: Self = Self { batch_us: (5000, 100_000), everysec: false, segment_size: 64 << 20 };
