@@ -54,3 +54,8 @@ fn a_snapshot_on_a_slow_link_stays_within_the_memory_of_the_leader() {
 fn a_hand_over_that_waits_too_long_for_a_large_write_may_fail() {
     assert_eq!(failure(include_str!("regressions/hand_over_behind_a_large_write.json")), None);
 }
+
+#[test]
+fn a_leader_whose_writes_are_held_up_takes_no_more_requests_than_fit() {
+    assert_eq!(failure(include_str!("regressions/forwards_behind_a_checkpoint.json")), None);
+}

@@ -2,6 +2,7 @@
 
 use super::state::Engine;
 use crate::{
+    allowance::Allowance,
     client::{forwarding::Routed, session::BlockState, spread::Replication},
     format::parts::{Part, SnapshotReader},
     leader::{
@@ -43,7 +44,7 @@ use std::sync::Arc;
 const MALFORMED: &str = "a message about the strong databases can't be read";
 /// The follower sends the request again on its next link.
 const NO_MEMORY: &str = "there is no memory for a forwarded request now (max-process-memory)";
-/// A leader always accepts this many bytes of unfinished messages: a few full batches.
+/// A leader that can pause its links always accepts this many bytes of unfinished messages: a few full batches.
 const RECEIVED_MIN: u64 = 8 << 20;
 
 /// What the node must do about a message.
@@ -241,8 +242,7 @@ impl Engine {
         }
         if !is_last {
             self.handle_receiving(turn, from);
-            let size_max = self.log.allowance.received.max(RECEIVED_MIN);
-            if is_request && self.post.begun_size() as u64 > size_max {
+            if is_request && !self.has_room_for(self.post.begun_size()) {
                 return Err(NO_MEMORY);
             }
             return check(!is_answer && self.post.on_part(from, part))
@@ -254,6 +254,15 @@ impl Engine {
         }
         let message = Message::decode(begun.as_deref().unwrap_or(part)).ok_or(MALFORMED)?;
         self.on_message(turn, from, message)
+    }
+
+    /// Whether a leader can take this many bytes of forwarded requests. While its writes are held up, it can't pause
+    /// the links, so the requests that wait may have used up their share.
+    fn has_room_for(&self, size: usize) -> bool {
+        let Allowance { received, holds_writes, .. } = self.log.allowance;
+        let waiting = self.leader.as_ref().map_or(0, |leader| leader.inbox.size() as u64);
+        let size_min = if holds_writes && waiting > received { 0 } else { RECEIVED_MIN };
+        size as u64 <= received.max(size_min)
     }
 
     fn on_progress_report(&mut self, from: NodeId, now: Instant) {
@@ -279,6 +288,9 @@ impl Engine {
             Message::Raft(bytes) => self.on_raft_message(turn, from, bytes)?,
             Message::Forward { term, incarnation, number, is_behind, wait, requests } => {
                 self.follow_role(turn.tables);
+                if self.log.allowance.holds_writes && !self.has_room_for(requests.len()) {
+                    return Err(NO_MEMORY);
+                }
                 // Ignore requests for an earlier term. Their node sends them to the new leader once it knows that they
                 // were not logged.
                 if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == term) {
