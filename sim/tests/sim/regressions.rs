@@ -1,10 +1,13 @@
 //! Cases in `regressions` that have failed before, and belong to no other module.
 
+use base::probe::Mutant;
 use sim::{
     case::Case,
     oracle::Failure,
     runner::{Simulator, run_case},
 };
+
+use crate::status::oracle_with;
 
 pub(crate) fn failure(json: &str) -> Option<Failure> {
     run_case(&Case::from_json(json).expect("a case"), Simulator::Event, false).failure
@@ -58,4 +61,12 @@ fn a_hand_over_that_waits_too_long_for_a_large_write_may_fail() {
 #[test]
 fn a_leader_whose_writes_are_held_up_takes_no_more_requests_than_fit() {
     assert_eq!(failure(include_str!("regressions/forwards_behind_a_checkpoint.json")), None);
+}
+
+#[test]
+fn a_rescue_that_loses_a_message_closes_the_subscribers() {
+    let json = include_str!("regressions/message_lost_in_a_rescue.json");
+    let case = Case::from_json(json).expect("a case");
+    let found = oracle_with(&case, Some(Mutant::SilentDisaster));
+    assert_eq!((found, oracle_with(&case, None)), (Some("messages"), None));
 }

@@ -283,6 +283,8 @@ named! {
         SubscribesAtOnce => "subscribes_at_once",
         /// A node that skips entries keeps its subscribers, and tells no client to drop its cache.
         SilentGap => "silent_gap",
+        /// Subscribers stay connected in a disaster recovery start that may lose messages.
+        SilentDisaster => "silent_disaster",
         /// An invalidation overtakes the replies to earlier requests.
         InvalidatesEarly => "invalidates_early",
         /// A key stops being tracked for a client whose invalidation is suppressed, as by `NOLOOP`.

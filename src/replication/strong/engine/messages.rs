@@ -772,6 +772,10 @@ impl Engine {
     pub fn handle_disaster_recovery(&mut self, all_have_what_was_synced: bool) {
         let is_whole = all_have_what_was_synced || planted(Mutant::ServesUnsure);
         self.shard.synced_in = is_whole.then(|| self.log.raft.term());
+        if !all_have_what_was_synced && !planted(Mutant::SilentDisaster) {
+            // Messages that the subscribers of other nodes have got may be on no disk.
+            self.events.skip_to(self.log.committed().index);
+        }
     }
 }
 
