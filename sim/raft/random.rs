@@ -437,16 +437,13 @@ impl<'a> Simulation<'a> {
     fn disaster(&mut self) -> Checked {
         let has_operator = self.rng.below(2) == 0
             || self.world.hosts.iter().any(|host| host.worst_data_loss() > DataLoss::Tail);
-        let accepting = self.pick_member();
+        let wiped = self.pick_member();
         for id in self.world.ids() {
-            let how = match has_operator {
-                true if id == accepting => Event::Wipe(DataLoss::Accepted),
-                true => {
-                    pick(&mut self.rng, &[Event::Tail, Event::Tail, Event::Wipe(DataLoss::Lost)])
-                }
-                false => Event::Tail,
-            };
-            self.stop(id, how)?;
+            let is_wiped = has_operator && (id == wiped || self.rng.below(3) == 0);
+            self.stop(id, if is_wiped { Event::Wipe(DataLoss::Lost) } else { Event::Tail })?;
+            if has_operator {
+                self.world.mark(id, DataLoss::Accepted)?;
+            }
         }
         // If all disks that knew of the last disaster recovery start are lost, its terms can't be known.
         self.world.forget_terms_above_disks();

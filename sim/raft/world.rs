@@ -175,11 +175,14 @@ impl World {
             _ => DataLoss::None,
         };
         host.crash(&self.first, self.config)?;
-        if data_loss != DataLoss::None {
-            host.mark_disk(data_loss);
-            host.crash(&self.first, self.config)?;
-        }
-        Ok(())
+        if data_loss == DataLoss::None { Ok(()) } else { self.mark(at, data_loss) }
+    }
+
+    /// Adds a data-loss record to the disk of a stopped member.
+    pub(crate) fn mark(&mut self, at: NodeId, data_loss: DataLoss) -> Checked {
+        let host = &mut self.hosts[at.index()];
+        host.mark_disk(data_loss);
+        host.crash(&self.first, self.config)
     }
 
     pub(crate) fn boot(&mut self, at: NodeId, rng: &mut Rng) {

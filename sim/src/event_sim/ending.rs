@@ -12,7 +12,6 @@ use crate::{
 use base::record::{Db, Version};
 use data::store::strong::has_deadline;
 use node::Node;
-use raft::DataLoss;
 
 /// The interval at which replicas are compared in the final phase.
 pub(super) const COMPARE_MS: u64 = 100;
@@ -581,7 +580,7 @@ impl World<'_> {
 /// Whether a node votes in the strong database as well as in the others. After a disaster recovery start that takes a
 /// little longer for the strong database: until the leader has cleared the members' recovering marks (L12).
 pub(super) fn votes_everywhere(node: &Node) -> bool {
-    node.votes() && node.raft().promise().data_loss != DataLoss::Accepted
+    node.votes() && !node.raft().promise().data_loss.awaits_election()
 }
 
 fn is_served(entry: &Entry) -> bool {

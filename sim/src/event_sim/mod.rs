@@ -169,7 +169,9 @@ struct World<'c> {
     lost: bool,
     /// What databases 0 and 1 may have lost in a disaster recovery start.
     disaster_loss: DisasterLoss,
-    /// Whether damage has destroyed all copies of an entry.
+    /// Whether the logs of all members were damaged at once.
+    has_damaged_logs: bool,
+    /// Whether that damage, or a loss right after it, may have destroyed all copies of an entry.
     has_fatal_damage: bool,
     /// Whether the members must recover from their damage without an operator.
     repairs_itself: bool,
@@ -256,6 +258,7 @@ impl<'c> World<'c> {
             disk_failure: None,
             lost: false,
             disaster_loss: DisasterLoss::default(),
+            has_damaged_logs: false,
             has_fatal_damage: false,
             repairs_itself: false,
             stuck_since_us: None,

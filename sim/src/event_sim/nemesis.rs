@@ -2,6 +2,7 @@
 
 use super::{
     World, damaged_logs,
+    ending::votes_everywhere,
     host::Host,
     net::{EndId, Event, Owner},
     stop::Phase,
@@ -381,7 +382,7 @@ impl World<'_> {
             )
         };
         self.repairs_itself = !needs_operator && !self.case.faults.iter().any(stops_voters);
-        self.has_fatal_damage = is_fatal;
+        (self.has_damaged_logs, self.has_fatal_damage) = (true, is_fatal);
         self.raft_log(0).keeps_entries = true;
     }
 
@@ -598,6 +599,9 @@ impl World<'_> {
     /// synced before it ended is not synced afterwards.
     pub(super) fn note_loss(&mut self, lost: bool, since_us: u64) {
         if lost {
+            // Until the members have recovered from damaged logs, an entry of any age may be on one disk only.
+            let is_recovering = self.members().any(|(_, node)| !votes_everywhere(node));
+            self.has_fatal_damage |= self.has_damaged_logs && is_recovering;
             self.lost = true;
             self.repairs_itself = false;
             self.raft_logs.iter_mut().for_each(|log| log.keeps_entries = false);

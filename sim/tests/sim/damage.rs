@@ -56,6 +56,25 @@ fn the_oracles_find_a_merge_that_loses_entries() {
     }
 }
 
+/// The only disk with the merged log is set back before the election.
+#[test]
+fn members_stop_if_the_merged_log_is_lost_before_it_is_replicated() {
+    let case = Case::from_json(include_str!("regressions/merged_log_lost.json")).expect("a case");
+    let found = oracle_with(&case, Some(Mutant::MergeAcceptsLaterLoss));
+    assert_eq!((found, oracle_with(&case, None)), (Some("linear"), None));
+}
+
+#[test]
+fn a_damaged_member_that_restarts_does_not_vouch_for_its_short_log() {
+    assert_eq!(failure(include_str!("regressions/restart_after_a_lost_merged_log.json")), None);
+}
+
+/// Database 1 gets its first key between the two merges.
+#[test]
+fn a_restart_right_after_a_merge_needs_no_operator() {
+    assert_eq!(failure(include_str!("regressions/restart_after_a_merge.json")), None);
+}
+
 /// The node had stopped gracefully, so its disk records how long the log was.
 #[test]
 fn a_node_repairs_a_cut_log_whose_length_its_machine_has_forgotten() {

@@ -70,3 +70,8 @@ fn a_rescue_that_loses_a_message_closes_the_subscribers() {
     let found = oracle_with(&case, Some(Mutant::SilentDisaster));
     assert_eq!((found, oracle_with(&case, None)), (Some("messages"), None));
 }
+
+#[test]
+fn a_member_that_is_elected_before_it_accepts_the_loss_goes_on_leading() {
+    assert_eq!(failure(include_str!("regressions/leader_before_its_own_consent.json")), None);
+}

@@ -450,6 +450,8 @@ named! {
         StartsDespiteGap => "starts_despite_gap",
         /// L22: a member whose last entries may be damaged vouches for the merged log.
         TrustsUnknownEnd => "trusts_unknown_end",
+        /// L27: after a merge of damaged logs, the members go on although the merged log has been lost since.
+        MergeAcceptsLaterLoss => "merge_accepts_later_loss",
         /// S1: a shard serves slots that it has released.
         ServesReleased => "serves_released",
         /// S1: a shard flushes slots that it has released.

@@ -42,6 +42,8 @@ pub struct Cluster {
     recovery: Recovery,
     disaster: Disaster,
     pub(crate) logs: Logs,
+    /// The members that took part in the last disaster recovery start, and have sent no hello since.
+    merged_with: Votes,
     pub(crate) backup_guard: BackupGuard,
     pub(crate) identity: Identity,
     pub(crate) membership: Membership,
@@ -76,6 +78,7 @@ impl Cluster {
             recovery: Recovery::default(),
             disaster: Disaster::default(),
             logs: Logs::default(),
+            merged_with: Votes::default(),
             backup_guard: BackupGuard::default(),
             identity: Identity::default(),
             membership: Membership::default(),
@@ -347,6 +350,7 @@ impl Cluster {
 
     /// Reports that all databases are merged, in a disaster recovery start or a bootstrap from restored data.
     pub fn handle_merged(&mut self, is_bootstrap: bool, batch: Batch) {
+        self.merged_with = self.peers.those(Peer::is_waiting);
         if is_bootstrap {
             self.peers.push(Output::SyncLog);
         } else {
@@ -441,6 +445,7 @@ impl Cluster {
     /// recovering node counts only the repair passes of members that were voting at their hello.
     pub fn handle_hello(&mut self, hello: &Hello<'_>) -> bool {
         let is_needed = !self.votes();
+        self.merged_with.retract(hello.from);
         let Some(peer) = self.peers.get_mut(hello.from) else { return false };
         let is_new_voter = hello.formed && !peer.voted_at_hello;
         peer.on_claim(hello.directory_id, hello.formed);
@@ -710,6 +715,21 @@ impl Cluster {
     pub fn new_voters(&self) -> Votes {
         let applies = self.is_lost() && !self.has_merged();
         self.peers.those(|peer| applies && peer.votes && !peer.voted_at_hello)
+    }
+
+    /// Whether a disaster recovery start has no operator's consent, and goes on despite damage only because the merge
+    /// of the logs is complete.
+    #[must_use]
+    pub fn relies_on_merged_logs(&self) -> bool {
+        let has = |reason| self.peers.reasons(self.status.reason()).any(|(_, why)| why == reason);
+        self.peers.members.len() > 1 && has(NotVoting::Damaged) && !has(NotVoting::Requested)
+    }
+
+    /// Whether this node votes, and a member that has reconnected since the last disaster recovery start waits again
+    /// (L27). That includes learners, because a log may already list them as voters.
+    #[must_use]
+    pub fn is_merge_outdated(&self) -> bool {
+        self.votes() && self.peers.those(Peer::is_waiting).without(self.merged_with).count() > 0
     }
 
     /// Whether a disaster recovery start keeps every write that was synced: the members have only had a power failure,

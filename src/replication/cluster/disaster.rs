@@ -17,7 +17,8 @@
 //! 3. When all have reported, the first member votes. The others learn of this in the same way as of a bootstrap.
 //!
 //! A link that breaks before the decision ends the attempt. A member that goes down after the decision returns as a
-//! recovering member: either it finds enough voting members, or all members are in the same state as before.
+//! recovering member: either it finds enough voting members, or all members are in the same state as before. If the
+//! start relies on merged logs and has no leader yet, the others then give up their votes (L27).
 
 use std::collections::BTreeMap;
 

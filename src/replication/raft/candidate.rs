@@ -10,10 +10,10 @@ use base::{
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Candidate {
     granted: Tally,
-    /// Three subsets of `granted`: the voters whose log is not ahead of the candidate's, those that have lost at most
-    /// their unsynced tail, and those that accept a disaster recovery start.
+    /// Three subsets of `granted`: the voters whose log is not ahead of the candidate's, those that may have lost
+    /// anything, and those that accept a disaster recovery start.
     up_to_date: Votes,
-    lost_only_tail: Votes,
+    lost: Votes,
     accepts_loss: Votes,
 }
 
@@ -46,7 +46,7 @@ impl Candidate {
     /// a leader meanwhile.
     pub(crate) fn on_vote(&mut self, from: NodeId, vote: Vote) {
         self.granted.retract(from);
-        for votes in [&mut self.up_to_date, &mut self.lost_only_tail, &mut self.accepts_loss] {
+        for votes in [&mut self.up_to_date, &mut self.lost, &mut self.accepts_loss] {
             votes.retract(from);
         }
         if !vote.is_granted {
@@ -56,8 +56,8 @@ impl Candidate {
         if vote.is_up_to_date || planted(Mutant::DisasterTakesAnyLog) {
             self.up_to_date.add(from);
         }
-        if vote.data_loss <= DataLoss::Tail {
-            self.lost_only_tail.add(from);
+        if vote.data_loss == DataLoss::Lost {
+            self.lost.add(from);
         }
         if vote.data_loss == DataLoss::Accepted {
             self.accepts_loss.add(from);
@@ -69,8 +69,7 @@ impl Candidate {
             // With an ordinary quorum, a member that is not recovering can lead, so a recovering one must not.
             return (!local.is_recovering()).then_some(Win::Quorum);
         }
-        let lost_only_tail = Tally { intact: self.lost_only_tail, recovering: self.up_to_date };
-        let is_allowed = self.accepts_loss.count() > 0 || local.voters.is_quorum(lost_only_tail);
+        let is_allowed = self.accepts_loss.count() > 0 || self.lost.count() == 0;
         (is_allowed && self.up_to_date.includes(local.voters.all())).then_some(Win::Disaster)
     }
 }

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 use crate::{
     candidate::{Candidate, Win},
-    entry::{DataLoss, Position, Promise, Term},
+    entry::{Position, Promise, Term},
     follower::Follower,
     leader::Leader,
     local::{Config, Local},
@@ -130,17 +130,9 @@ impl Raft {
         let step =
             if is_disaster && !planted(Mutant::DisasterReusesTerms) { TERMS_SKIPPED } else { 1 };
         self.follow(now, Term(self.local.promise.term.0 + step), rng);
-        self.vote_for(self.local.me, is_disaster);
+        self.local.promise.vote = Some(self.local.me);
         self.role = Role::Candidate { votes: Candidate::new(&self.local), is_disaster };
         self.ask_voters(false, is_disaster);
-    }
-
-    fn vote_for(&mut self, candidate: NodeId, is_disaster: bool) {
-        self.local.promise.vote = Some(candidate);
-        if is_disaster && self.local.is_recovering() {
-            // If this disaster recovery start is interrupted, the next one needs no operator.
-            self.local.promise.data_loss = DataLoss::Accepted;
-        }
     }
 
     fn ask_voters(&mut self, is_pre_vote: bool, is_disaster: bool) {
@@ -162,7 +154,7 @@ impl Raft {
         campaign: Campaign,
         rng: &mut Rng,
     ) {
-        let Campaign { is_pre_vote, is_disaster, last } = campaign;
+        let Campaign { is_pre_vote, last, .. } = campaign;
         let (own, Config { silence, stagger, .. }) = (self.local.log.last(), self.local.config);
         let is_up_to_date = last >= own || self.defers_to(last) || planted(Mutant::VotesForAnyLog);
         let is_free = match &self.role {
@@ -180,7 +172,7 @@ impl Raft {
         self.is_needed |= is_free && !is_up_to_date && !self.local.voters.has(self.local.me);
         let is_granted = is_free && (is_up_to_date || self.local.is_recovering());
         if is_granted && !is_pre_vote {
-            self.vote_for(from, is_disaster);
+            self.local.promise.vote = Some(from);
             self.pre_vote = None;
             self.wait(now, silence, rng);
         } else if is_granted && is_up_to_date && (last > own || self.goes_first(from)) {
@@ -201,7 +193,7 @@ impl Raft {
     /// start can't use a damaged log, so it takes the next best one (L12). An empty log does not qualify: it is not
     /// worth giving up what is left of the damaged one.
     fn defers_to(&self, last: Position) -> bool {
-        self.is_damaged && self.local.promise.data_loss == DataLoss::Accepted && last.index.0 > 0
+        self.is_damaged && self.local.promise.data_loss.awaits_election() && last.index.0 > 0
     }
 
     pub(crate) fn on_vote(&mut self, now: Instant, from: NodeId, vote: Vote, rng: &mut Rng) {

@@ -114,12 +114,21 @@ impl Entry {
 pub enum DataLoss {
     #[default]
     None,
-    /// The member has lost at most what it had not synced. Such members need no operator for a disaster recovery start.
+    /// The member may lack the end of the log, but some voter has every committed entry that was synced. A disaster
+    /// recovery start needs no consent while no voter is `Lost` (L27).
     Tail,
     /// The member may have lost anything.
     Lost,
     /// Like `Lost`, and an operator has accepted a disaster recovery start.
     Accepted,
+}
+
+impl DataLoss {
+    /// Whether the member has agreed to a disaster recovery start, and waits for its election.
+    #[must_use]
+    pub const fn awaits_election(self) -> bool {
+        matches!(self, Self::Tail | Self::Accepted)
+    }
 }
 
 /// A member's persistent state apart from its log. It must be synced before any message reveals it (L1).

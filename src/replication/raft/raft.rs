@@ -126,7 +126,23 @@ impl Raft {
     /// Starts a recovery: this member may have lost entries that it acknowledged, or votes that it cast.
     pub fn set_data_loss(&mut self, now: Instant, data_loss: DataLoss, rng: &mut Rng) {
         if data_loss > self.local.promise.data_loss {
-            (self.local.promise.data_loss, self.diverged_in) = (data_loss, None);
+            self.change_data_loss(now, data_loss, rng);
+        }
+    }
+
+    /// Reports that the voters have merged their logs, and that one of them has every committed entry. That replaces
+    /// an earlier consent, which was for another loss.
+    pub fn set_merged(&mut self, now: Instant, rng: &mut Rng) {
+        if self.local.promise.data_loss != DataLoss::Tail {
+            self.change_data_loss(now, DataLoss::Tail, rng);
+        }
+    }
+
+    fn change_data_loss(&mut self, now: Instant, data_loss: DataLoss, rng: &mut Rng) {
+        let before = std::mem::replace(&mut self.local.promise.data_loss, data_loss);
+        self.diverged_in = None;
+        // A member can win with another one's consent before it gives its own. That is no reason to step down.
+        if before == DataLoss::None || data_loss == DataLoss::Lost || self.leads().is_none() {
             self.follow(now, self.local.promise.term, rng);
         }
     }

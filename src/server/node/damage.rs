@@ -22,6 +22,9 @@ pub(crate) struct Damage {
     count: u64,
     /// When damage was last found, and its description.
     last: Option<(Instant, String)>,
+    /// Whether this node was damaged at a merge of the logs, and has not yet received the merged log from a leader.
+    /// Its other databases are complete.
+    pub(crate) awaits_log: bool,
 }
 
 /// The progress of the checkpoint that replaces damaged files.

@@ -189,6 +189,12 @@ impl Engine {
         self.elections.restart_timeout();
     }
 
+    /// See [`Raft::set_merged`].
+    pub fn set_merged(&mut self, turn: &mut Turn<'_>) {
+        self.log.raft.set_merged(turn.now.mono, turn.rng);
+        self.elections.restart_timeout();
+    }
+
     /// See [`Raft::skip_lost_terms`].
     pub fn skip_lost_terms(&mut self, now: Instant, time_ms: u64, rng: &mut Rng) {
         self.log.raft.skip_lost_terms(now, time_ms, rng);

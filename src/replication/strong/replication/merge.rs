@@ -49,6 +49,8 @@ pub struct Participant<'a> {
     pub members: &'a Members,
     /// Whether this member may have lost something that it had synced.
     pub is_damaged: bool,
+    /// Whether its Raft log may lack entries that it had synced. After a merge, that lasts longer than `is_damaged`.
+    pub lacks_entries: bool,
     /// Whether it has records that need a majority but are not in the Raft log, such as those of database 1.
     pub has_quorum_keys: bool,
 }
@@ -263,7 +265,11 @@ impl LogReport {
         Self {
             last: if log.is_whole() { last } else { Position::default() },
             time_ms: log.committed_time_ms(),
-            end: if is_damaged && !has_recovered { detached.end } else { Some(last) },
+            end: if participant.lacks_entries && !has_recovered {
+                detached.end
+            } else {
+                Some(last)
+            },
             commit: detached.commit,
             is_damaged,
             has_quorum_keys: participant.has_quorum_keys,

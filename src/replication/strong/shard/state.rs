@@ -17,7 +17,7 @@ use base::{
     shards::{ShardId, ShardState},
 };
 use data::{store::strong::Tables, tx::Headroom};
-use raft::{DataLoss, TERMS_SKIPPED, Term};
+use raft::{TERMS_SKIPPED, Term};
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::Arc,
@@ -139,7 +139,7 @@ impl Shard {
         // Databases 1 and 2 use the committed shard state, so they wait for it.
         let is_awaited = tables.shard_state().is_some_and(|shard_state| match &self.committed {
             // This node is about to take part in the election that makes the versions jump.
-            _ if log.raft.promise().data_loss == DataLoss::Accepted => true,
+            _ if log.raft.promise().data_loss.awaits_election() => true,
             Some(committed) => has_jumped_since(committed, log),
             None => shard_state.is_sharded() && !planted(Mutant::WritesWhileJoining),
         });

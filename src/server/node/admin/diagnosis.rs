@@ -16,7 +16,6 @@ use base::{
     probe::{Mutant, planted},
     time::{Millis, Now},
 };
-use raft::DataLoss;
 
 /// Returns the current problems of this node.
 pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
@@ -361,7 +360,7 @@ fn leader_problem(node: &Node, now: Now) -> Option<String> {
         return None;
     }
     let down = names_of(node, |peer| !peer.links.is_live());
-    let needs_all = node.raft().promise().data_loss == DataLoss::Accepted && !down.is_empty();
+    let needs_all = node.raft().promise().data_loss.awaits_election() && !down.is_empty();
     let why = match node.strong.raft().leader() {
         None if needs_all => format!(
             "the election after a disaster recovery start needs all members; start {down}, or go on without \

@@ -208,9 +208,12 @@ impl Node {
         self.clients.fetches.finish(fetched, &mut self.clients.table);
     }
 
-    /// Returns true once, when a node that had lost data has recovered as much of it as its peers have.
+    /// Returns true once, when a node that had lost data has recovered as much of it as its peers have. After a
+    /// merge of damaged logs, that includes the next leader's entries.
     pub fn poll_recovered(&mut self) -> bool {
-        self.votes() && self.replica.poll_refilled(&self.group_commit)
+        let is_ready = self.votes() && !self.awaits_merged_log();
+        self.damage.awaits_log &= !is_ready;
+        is_ready && self.replica.poll_refilled(&self.group_commit)
     }
 
     /// Returns commands that would recreate the records that this node has discarded. The driver must have them on disk

@@ -4,7 +4,7 @@
 use crate::{Node, damage, peers::Service};
 use base::{
     members::Votes,
-    probe::{Hook, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::{Db, NodeId},
     rng::Rng,
     time::Now,
@@ -216,11 +216,28 @@ impl Node {
         self.members.peers().all(|id| self.cluster.shares_protocol(id, MERGES_LOGS))
     }
 
-    /// Gives up this node's vote if the members can't repair their logs otherwise. Nothing is served then anyway.
+    /// Whether the members have merged their damaged logs, and this node has not yet received the result from a leader.
+    #[inline]
+    pub(crate) fn awaits_merged_log(&self) -> bool {
+        self.raft().promise().data_loss == DataLoss::Tail
+    }
+
+    /// Gives up this node's vote if the members can't repair their logs otherwise. They have no leader then.
     pub(crate) fn maybe_join_repair(&mut self, now: Now) {
-        if self.cluster.blocks_repair() && self.strong.finds_no_leader() && self.can_merge_logs() {
-            tracing::warn!("too many members are damaged, so this node merges its log with theirs");
-            self.stop_voting(now, NotVoting::Intact);
+        let is_outdated = self.awaits_merged_log() && self.cluster.is_merge_outdated();
+        let must_merge = is_outdated || self.cluster.blocks_repair();
+        if must_merge && self.strong.finds_no_leader() && self.can_merge_logs() {
+            if is_outdated {
+                tracing::warn!(
+                    "a member has to recover again before the election, so the repair starts over"
+                );
+            } else {
+                tracing::warn!(
+                    "too many members are damaged, so this node merges its log with theirs"
+                );
+            }
+            let why = if self.damage.awaits_log { NotVoting::Damaged } else { NotVoting::Intact };
+            self.stop_voting(now, why);
             self.fetch_lost_data(now, true);
         }
     }
@@ -241,9 +258,11 @@ impl Node {
             self.start_strong(now);
         }
         let store = &self.replica.store;
+        let lacks_entries = !matches!(why, Some(NotVoting::Intact | NotVoting::UnsyncedTail));
         let participant = Participant {
             members: &self.members.clone(),
-            is_damaged: !matches!(why, Some(NotVoting::Intact | NotVoting::UnsyncedTail)),
+            is_damaged: lacks_entries && !self.damage.awaits_log,
+            lacks_entries,
             has_quorum_keys: [Db::STRONG, Db::QUORUM].iter().any(|db| store.bytes(*db) > 0),
         };
         let merged = self.with_strong(now, |strong, turn| strong.merge_logs(turn, participant));
@@ -290,7 +309,13 @@ impl Node {
         // All members have agreed to continue from the most up-to-date log.
         if !self.strong.has_recovered() {
             self.strong.handle_disaster_recovery(self.cluster.all_have_what_was_synced());
-            self.set_data_loss(now, DataLoss::Accepted);
+            if self.cluster.relies_on_merged_logs() && !planted(Mutant::MergeAcceptsLaterLoss) {
+                self.damage.awaits_log |=
+                    self.cluster.status().reason() == Some(NotVoting::Damaged);
+                self.with_strong(now, |strong, turn| strong.set_merged(turn));
+            } else {
+                self.set_data_loss(now, DataLoss::Accepted);
+            }
         }
         self.with_cluster(now, |cluster, batch, _| cluster.handle_merged(is_bootstrap, batch));
     }
