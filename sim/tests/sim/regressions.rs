@@ -75,3 +75,8 @@ fn a_rescue_that_loses_a_message_closes_the_subscribers() {
 fn a_member_that_is_elected_before_it_accepts_the_loss_goes_on_leading() {
     assert_eq!(failure(include_str!("regressions/leader_before_its_own_consent.json")), None);
 }
+
+#[test]
+fn the_operator_rescues_a_cluster_that_waits_for_a_removed_node() {
+    assert_eq!(failure(include_str!("regressions/removed_node_that_nobody_knows_of.json")), None);
+}

@@ -219,9 +219,13 @@ impl World<'_> {
 
     /// Performs a rescue or a disaster recovery start, if the faults explain why no quorum votes.
     fn restore_quorum(&mut self, configuration: &Configuration) {
-        let (alive, gone): (Vec<usize>, Vec<usize>) = hosts(configuration.those(|_| true))
-            .into_iter()
-            .partition(|id| self.membership.exists(*id));
+        // A node that has learned of its removal stops at every start, even if no other node knows of that.
+        let takes_part = |id: &usize| {
+            let runs = self.node(*id).is_some_and(|node| !node.is_removed());
+            self.membership.exists(*id) && (runs || self.membership.is_member(*id))
+        };
+        let (alive, gone): (Vec<usize>, Vec<usize>) =
+            hosts(configuration.those(|_| true)).into_iter().partition(takes_part);
         let has_fired = |class: FaultClass| self.fired[class as usize] > 0;
         if !(self.lost || has_fired(FaultClass::Death) || has_fired(FaultClass::ColdRestart)) {
             return;
