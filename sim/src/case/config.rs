@@ -188,6 +188,13 @@ impl Config {
         30 * silence.0 + request.0 + 4 * self.lease_ms() + 20 * self.slowest_ms()
     }
 
+    /// Returns how much of `entries_window` a payload takes. Each of its pieces counts as an entry.
+    pub(super) const fn logged_size(&self, size: usize) -> usize {
+        /// The bytes that [`raft::Entry::size`] adds to the payload of an entry.
+        const ENTRY_OVERHEAD: usize = 96;
+        size + size.div_ceil(self.limits.entry_piece) * ENTRY_OVERHEAD
+    }
+
     /// The time within which all replicas must be identical after the last fault and write. It
     /// allows for three rounds in which each node reconnects to all others and compares data, since
     /// a write may have to be passed on by a node that got it in an earlier round.

@@ -220,16 +220,18 @@ impl Case {
         let values = ops.map(|op| size(op) as u64).chain(queued.map(QueueOp::size));
         let values = values.chain(self.pubsub_ops().map(PubSubOp::size));
         let values = values.chain(self.search_ops().map(search::SearchOp::size));
+        let mut size = values.sum::<u64>();
         let (mut window, mut trip_ms) =
             (self.config.window_bytes as u64, 2 * self.config.slowest_ms());
         let limits = &self.config.limits;
         if limits.entry_piece < Limits::DEFAULT.entry_piece {
             // Unlike a whole entry, the pieces of an entry wait for room in `entries_window`.
             window = window.min(limits.entries_window);
+            size = self.config.logged_size(size as usize) as u64;
             trip_ms += 2 * self.config.disks.batch_us.1 / 1000;
         }
         // Each full window takes a round trip.
-        let sending_ms = values.sum::<u64>() * trip_ms / window;
+        let sending_ms = size * trip_ms / window;
         // While the clocks were ahead, a node may have removed an expired record that the others still keep.
         let is_set_back = !self.clocks_set_back().is_empty();
         let kept_ms = if is_set_back { self.config.timing.skew_max.0 } else { 0 };

@@ -15,8 +15,6 @@ pub(super) const PIECE_MIN: usize = 200;
 /// A page of records must have room for more than one: otherwise a new leader needs a round trip
 /// for each record, and requests time out.
 pub(super) const PAGE_MIN: usize = 200;
-/// The bytes that [`raft::Entry::size`] adds to the payload of an entry.
-const ENTRY_OVERHEAD: usize = 96;
 
 /// The faults that make one node unavailable for a while, or take its leadership.
 const STOPS: [FaultClass; 4] =
@@ -221,14 +219,12 @@ impl Case {
     }
 
     /// Returns how long payloads of these sizes may wait for the window. A leader sends one window of entries per round
-    /// trip, and every piece of a payload counts as an entry.
+    /// trip.
     pub fn window_delay_ms(&self, sizes: impl IntoIterator<Item = usize>) -> u64 {
         let config = &self.config;
-        let Limits { entry_piece, entries_window, .. } = config.limits;
-        let logged = |size: usize| size + size.div_ceil(entry_piece) * ENTRY_OVERHEAD;
-        let backlog: usize = sizes.into_iter().map(logged).sum();
+        let backlog: usize = sizes.into_iter().map(|size| config.logged_size(size)).sum();
         let round_trip_ms = 2 * config.slowest_ms() + config.disks.batch_us.1.div_ceil(1000);
-        backlog as u64 / entries_window.max(1) * round_trip_ms
+        backlog as u64 / config.limits.entries_window.max(1) * round_trip_ms
     }
 
     /// Returns whether the cluster is sound and has only faults of `classes`, one at a time and with time to recover

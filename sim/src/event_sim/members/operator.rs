@@ -145,12 +145,14 @@ impl World<'_> {
     /// The election after a disaster recovery start needs all voters. If one is lost before that election, the others
     /// are not a quorum.
     fn has_quorum(&self, configuration: &Configuration) -> bool {
-        let mut voters = configuration.voters().chain(configuration.candidates());
-        let is_whole = voters.all(|id| self.membership.exists(id.index()));
+        let logged = Vec::from_iter(self.members().map(|(_, node)| node.raft().configuration()));
+        let is_whole = logged.iter().chain([&configuration]).all(|configuration| {
+            let mut voters = configuration.voters().chain(configuration.candidates());
+            voters.all(|id| self.membership.exists(id.index()))
+        });
         let counts = if is_whole { Node::votes } else { votes_everywhere };
-        let logged = self.members().map(|(_, node)| node.raft().configuration());
-        let mut configurations =
-            logged.filter(|logged| logged.epoch > configuration.epoch).chain([configuration]);
+        let later = logged.into_iter().filter(|logged| logged.epoch > configuration.epoch);
+        let mut configurations = later.chain([configuration]);
         configurations
             .all(|configuration| is_quorum(configuration, |id| self.node(id).is_some_and(counts)))
     }
