@@ -80,3 +80,18 @@ fn a_member_that_is_elected_before_it_accepts_the_loss_goes_on_leading() {
 fn the_operator_rescues_a_cluster_that_waits_for_a_removed_node() {
     assert_eq!(failure(include_str!("regressions/removed_node_that_nobody_knows_of.json")), None);
 }
+
+#[test]
+fn the_operator_rescues_a_cluster_that_waits_for_a_lost_voter_of_an_uncommitted_change() {
+    assert_eq!(failure(include_str!("regressions/lost_voter_of_an_uncommitted_change.json")), None);
+}
+
+#[test]
+fn documents_in_tiny_pieces_have_time_to_commit() {
+    assert_eq!(failure(include_str!("regressions/documents_in_tiny_pieces.json")), None);
+}
+
+#[test]
+fn a_follower_reports_that_its_leader_cannot_commit() {
+    assert_eq!(failure(include_str!("regressions/leader_that_cannot_commit.json")), None);
+}

@@ -47,6 +47,7 @@ fn weakness(node: &Node, peer: &Peer) -> Option<&'static str> {
     match health.condition {
         Condition::Damaged => Some("has damaged files"),
         Condition::Diverged => Some("has a diverged log"),
+        Condition::CannotCommit => Some("leads, but can't commit"),
         Condition::DiskFull => Some("has a full disk"),
         Condition::DiskStalled => Some("has a stalled disk"),
         Condition::Stopping => Some("is stopping"),

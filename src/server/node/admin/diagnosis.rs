@@ -353,15 +353,18 @@ fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
 /// before their deadline is not a problem. A node that has never had a leader is not ready from its start. A
 /// missing majority is reported as a different problem.
 fn leader_problem(node: &Node, now: Now) -> Option<String> {
-    let (since, is_founded) =
-        (node.monitoring.stats.leaderless_since?, node.strong.import().is_done());
-    let is_late = since + node.setup.timing.request <= now.mono || !is_founded;
+    let (leader, is_founded) = (node.raft().leader(), node.strong.import().is_done());
+    let cannot_commit =
+        leader.and_then(|id| node.peers.get(id)).is_some_and(|peer| peer.health.cannot_commit());
+    let is_late = node.monitoring.is_leader_overdue(now.mono, &node.setup.timing)
+        || (node.monitoring.stats.leaderless_since.is_some() && !is_founded)
+        || cannot_commit;
     if !is_late || !node.cluster.votes() || !node.peers.have_quorum() {
         return None;
     }
     let down = names_of(node, |peer| !peer.links.is_live());
     let needs_all = node.raft().promise().data_loss.awaits_election() && !down.is_empty();
-    let why = match node.strong.raft().leader() {
+    let why = match leader {
         None if needs_all => format!(
             "the election after a disaster recovery start needs all members; start {down}, or go on without \
              what is lost for good: quorate members rescue --dead ID"
@@ -371,9 +374,11 @@ fn leader_problem(node: &Node, now: Now) -> Option<String> {
             "the leader begins the log, with the keys of an earlier release if there are any; wait"
                 .to_owned()
         }
-        Some(id) if id == node.members.me() => {
-            "this node is elected, but no majority stores its entries; check disks and network"
-                .to_owned()
+        Some(id) if id == node.members.me() || cannot_commit => {
+            let name = if cannot_commit { node.members.name(id) } else { "this node" };
+            format!(
+                "{name} is elected, but no majority stores its entries; check disks and network"
+            )
         }
         Some(id) => format!("this node can't reach the leader {id}; check the network"),
     };

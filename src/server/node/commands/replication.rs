@@ -306,12 +306,11 @@ fn role_in_closed_cluster(node: &Node) -> Role {
 fn master_of_main_port(node: &Node, now: Instant) -> Option<NodeId> {
     let (raft, me) = (node.raft(), node.members.me());
     let is_in_reach = |id: &NodeId| *id == me || node.peers.in_reach().contains(*id);
-    let is_late = |since| since + node.setup.timing.request <= now;
     match raft.leader().filter(|id| raft.is_serving() && is_in_reach(id)) {
         _ if node.peers.service.refusal().is_some() => None,
         Some(leader) if node.directory.followers_are_replicas => Some(leader),
         Some(_) => Some(me),
-        None if node.monitoring.stats.leaderless_since.is_some_and(is_late) => None,
+        None if node.monitoring.is_leader_overdue(now, &node.setup.timing) => None,
         None => (node.votes() && node.peers.have_quorum()).then_some(me),
     }
 }

@@ -457,16 +457,22 @@ impl Node {
             || self.rebuilds_indexes()
             || self.capacity.stalls.is_behind()
             || !self.strong.has_recovered();
+        let (now, timing) = (self.monitoring.observer.turn_at(), &self.setup.timing);
+        let cannot_commit =
+            self.raft().leads().is_some() && self.monitoring.is_leader_overdue(now, timing);
+        let knows_all_conditions = self.cluster.shares_protocol(to, REPORTS_DAMAGE);
         let condition = if self.stopping.draining.is_some() {
             Condition::Stopping
         } else if self.capacity.disk.space.fullness >= Fullness::Full {
             Condition::DiskFull
         } else if self.capacity.stalls.is_stalled() {
             Condition::DiskStalled
-        } else if self.raft().has_diverged() && self.cluster.shares_protocol(to, REPORTS_DAMAGE) {
+        } else if self.raft().has_diverged() && knows_all_conditions {
             Condition::Diverged
-        } else if self.damage.needs_repair() && self.cluster.shares_protocol(to, REPORTS_DAMAGE) {
+        } else if self.damage.needs_repair() && knows_all_conditions {
             Condition::Damaged
+        } else if cannot_commit && knows_all_conditions {
+            Condition::CannotCommit
         } else if is_behind || self.damage.needs_repair() || self.raft().has_diverged() {
             Condition::CatchingUp
         } else {

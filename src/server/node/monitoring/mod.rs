@@ -68,6 +68,11 @@ impl Monitoring {
             (!strong.is_serving()).then(|| since.filter(|_| peers.have_quorum()).unwrap_or(now));
     }
 
+    /// Whether this node has had no leader for so long that requests have stopped waiting for one.
+    pub(crate) fn is_leader_overdue(&self, now: Instant, timing: &Timing) -> bool {
+        self.stats.leaderless_since.is_some_and(|since| since + timing.request <= now)
+    }
+
     /// Restarts the time without a leader because a member has been busy until now, unless the election was already
     /// overdue.
     pub(crate) fn postpone(&mut self, now: Instant, timing: &Timing) {

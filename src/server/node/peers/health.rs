@@ -6,7 +6,7 @@
 use crate::{checkpoint::Activity, wire::Frame};
 use base::{members::Votes, protocol::Protocol, time::Instant};
 
-/// The first protocol that has [`Condition::Damaged`] and [`Condition::Diverged`].
+/// The first protocol that has [`Condition::Damaged`] and the conditions after it.
 pub(crate) const REPORTS_DAMAGE: Protocol = Protocol(21);
 /// The first protocol that has [`Health::checkpoint`]. It takes the upper half of the condition's byte.
 pub(crate) const REPORTS_CHECKPOINTS: Protocol = Protocol(21);
@@ -25,6 +25,8 @@ pub(crate) enum Condition {
     Damaged = 5,
     /// The member has committed entries that a leader lacks, and takes no part in Raft.
     Diverged = 6,
+    /// The member leads, but has been unable to serve for the request timeout. Its followers can't tell that.
+    CannotCommit = 7,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -47,8 +49,11 @@ pub(crate) struct HealthReports {
 
 impl Health {
     pub(crate) fn decode(byte: u8, unreached: u64) -> Option<Self> {
-        use Condition::{CatchingUp, Damaged, DiskFull, DiskStalled, Diverged, Healthy, Stopping};
-        let all = [Healthy, CatchingUp, DiskStalled, DiskFull, Stopping, Damaged, Diverged];
+        use Condition::{
+            CannotCommit, CatchingUp, Damaged, DiskFull, DiskStalled, Diverged, Healthy, Stopping,
+        };
+        let all =
+            [Healthy, CatchingUp, DiskStalled, DiskFull, Stopping, Damaged, Diverged, CannotCommit];
         let (condition, checkpoint) = (byte % (1 << CHECKPOINT_SHIFT), byte >> CHECKPOINT_SHIFT);
         let condition = all.into_iter().find(|known| *known as u8 == condition)?;
         let all = [Activity::Idle, Activity::Queued, Activity::Writing];
@@ -69,6 +74,10 @@ impl HealthReports {
 
     pub(crate) fn has_diverged(&self) -> bool {
         self.received.is_some_and(|health| health.condition == Condition::Diverged)
+    }
+
+    pub(crate) fn cannot_commit(&self) -> bool {
+        self.received.is_some_and(|health| health.condition == Condition::CannotCommit)
     }
 
     /// Returns what the peer's checkpoint does. One on a stalled disk is not worth waiting for.
