@@ -55,7 +55,7 @@ fn a_password_file_without_effect_is_a_warning_and_a_reset_lets_it_count_at_all_
     assert!(first_reply(nodes.ports[1], "AUTH forgotten").starts_with("WRONGPASS"));
     assert_eq!(first_reply(nodes.ports[1], "AUTH ann pw"), "OK");
     wait_until("the reset at the other node", || nodes.client(0).ask("FLUSHALL") == "OK");
-    assert_eq!(warns(&reset, "the user default was reset"), 1);
+    wait_until("word of the reset", || warns(&reset, "the user default was reset") == 1);
     assert_eq!(warns(&reset, "has no effect"), 0);
 }
 

@@ -14,6 +14,8 @@ use std::{
 
 use tempfile::TempDir;
 
+use super::common::free_ports;
+
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 /// The timeout of every wait, far longer than anything here takes.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -215,9 +217,8 @@ fn unknown_log_levels_do_not_disable_the_log() {
 
 #[test]
 fn all_nodes_can_be_given_one_list_with_spaces() {
-    let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
-    let port = port.expect("some port is free").port();
-    let peer = if port == 9001 { 9002 } else { 9001 };
+    let ports = free_ports(2);
+    let (port, peer) = (ports[0], ports[1]);
     let own = format!("localhost:{port},");
     let mut node = Running::start(&[&port.to_string(), "--peers", &own, &peer.to_string()]);
     let peers = &node.lines(2)[1];

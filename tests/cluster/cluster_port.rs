@@ -1,16 +1,14 @@
 //! The crate `redis` in cluster mode, with a password and TLS. `tests/ecosystem/connect/cluster-mode` tests other
 //! clients.
 
-use std::time::Duration;
-
 use os::tls::{Secret, authorities};
 use redis::{Commands as _, RedisResult, TlsCertificates, cluster::ClusterClient};
 
 use super::common::{
-    Client, Nodes, Process, free_ports, private_file, wait_for, wait_for_strong, wait_until,
+    Client, Nodes, PATIENCE, Process, free_ports, private_file, wait_for, wait_for_strong,
+    wait_until,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(1);
 const KEYS: u32 = 20;
 /// A key whose slot stays at the first shard.
 const FIRST_SHARD_KEY: &str = "b";
@@ -34,8 +32,8 @@ fn client(ports: &[u16], secret: &Secret) -> ClusterClient {
     let urls = ports.iter().map(|port| format!("rediss://ann:sesame@127.0.0.1:{port}"));
     let client = ClusterClient::builder(urls)
         .certs(TlsCertificates { client_tls: None, root_cert })
-        .connection_timeout(TIMEOUT)
-        .response_timeout(TIMEOUT)
+        .connection_timeout(PATIENCE)
+        .response_timeout(PATIENCE)
         .build();
     client.expect("valid options")
 }

@@ -44,13 +44,16 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 /// Returns unused consecutive ports, below those that the system uses for outgoing connections. No port is returned
 /// twice in one process.
 pub(crate) fn free_ports(count: u16) -> Vec<u16> {
+    /// The first of the three cluster ports and of the three Sentinel ports that a demo takes by default.
+    const DEMO_PORTS: [u16; 2] = [19_000, 26_379];
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let base = 12_000 + (std::process::id() % 180) as u16 * 100;
     for _ in 0..100 {
         let first = base + NEXT.fetch_add(count, Ordering::Relaxed);
         let ports: Vec<u16> = (first..first + count).collect();
         let free = |port: &u16| {
-            TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()
+            !DEMO_PORTS.iter().any(|first| (*first..first + 3).contains(port))
+                && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()
                 && !matches!(
                     TcpListener::bind((Ipv6Addr::LOCALHOST, *port)),
                     Err(error) if error.kind() == io::ErrorKind::AddrInUse
@@ -264,6 +267,29 @@ impl Nodes {
     pub(crate) fn restart_all(&mut self, nodes: &[usize]) {
         nodes.iter().for_each(|node| self.spawn(*node));
         nodes.iter().for_each(|node| self.wait_for_node(*node));
+    }
+
+    /// Fills a single node, and restarts it. Returns a client that has been told that the node is loading, and the
+    /// value of the key `k9999`. A node says so only after a while, so a fast machine needs more data.
+    pub(crate) fn restart_into_loading(
+        &mut self,
+        connect: impl Fn() -> Client,
+    ) -> (Client, String) {
+        const KEYS: usize = 10_000;
+        let value = "v".repeat(20_000);
+        for first in (0..4 * KEYS).step_by(KEYS) {
+            let requests = (first..first + KEYS).map(|n| format!("SET k{n} {value}\n"));
+            assert!(connect().pipeline(&Vec::from_iter(requests)).iter().all(|it| it == "OK"));
+            self.kill(0);
+            self.spawn(0);
+            let mut client = connect();
+            let reply = client.ask("PING");
+            if reply != "PONG" {
+                assert!(reply.starts_with("LOADING quorate is loading its data ("), "{reply}");
+                return (client, value);
+            }
+        }
+        panic!("the node never said that it was loading");
     }
 
     /// Adds an argument for nodes that are started from now on.

@@ -80,7 +80,7 @@ fn one_client_too_many_gets_an_error() {
     let limit = format!("maxclients:{}\r\n", served.len());
     assert!(served[0].info("clients").contains(&limit), "{limit}");
     let said = format!("serves at most {} clients", served.len());
-    assert!(nodes.process(0).logged().contains(&said), "{said}");
+    wait_until(&said, || nodes.process(0).logged().contains(&said));
     // Silent connections use file descriptors too, until further ones are refused. Any of them may get the
     // descriptor of the client above.
     let mut silent: Vec<Client> = (0..100).map(|_| nodes.client(0)).collect();

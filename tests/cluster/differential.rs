@@ -278,13 +278,13 @@ fn documented(words: &[Vec<u8>], ours: &[u8], theirs: &[u8]) -> Option<&'static 
     let name = words.first().map(|name| name.to_ascii_lowercase()).unwrap_or_default();
     let refused = ours.starts_with(b"-ERR");
     let number = |reply: &[u8]| {
-        str::from_utf8(reply).ok()?.trim_start_matches(':').trim_end().parse::<i64>().ok()
+        str::from_utf8(reply).ok()?.trim_start_matches(':').trim_end().parse::<u64>().ok()
     };
     match &name[..] {
-        b"expiretime"
+        b"expiretime" | b"ttl"
             if number(ours).zip(number(theirs)).is_some_and(|(a, b)| a.abs_diff(b) == 1) =>
         {
-            Some("a span that two servers began a moment apart may be rounded differently")
+            Some("two servers read their clocks a moment apart, and may round differently")
         }
         b"bitcount" if refused && theirs == b":0\r\n" => {
             Some("arguments are checked even if there is no such key, as in Redis since 7.2")

@@ -10,6 +10,7 @@ use std::{
 use super::{
     common::{Client, Nodes, Process, quorate, wait_until},
     directory::files,
+    replicas::wait_aof,
 };
 
 const VALUE_SIZE: usize = 10_000;
@@ -253,6 +254,7 @@ fn a_disk_that_another_program_fills_loses_nothing() {
         (count..count + 20).for_each(|key| other.wait_for(set(key).trim_end(), "OK"));
         disk.enlarge();
         own.wait_for("SET after 1", "OK");
+        assert_eq!(wait_aof(&mut own, "1 0 0")[0], "1");
         assert_eq!(own.ask("READONLY"), "OK");
         wait_until("its own copy to have all", || has_all(&mut own, count + 20));
         nodes.kill_all(&[0, 1, 2]);

@@ -215,6 +215,13 @@ fn shards_are_recovered_in_one_step_from_the_cluster_and_from_their_archive() {
         let _ = fs::remove_file(path(&first, "end"));
         is_whole
     });
+    // An archive that ends before the FLUSHALL has as many keys.
+    wait_until("an archive of each shard that goes beyond the second mark", || {
+        let file = path(&first, "probe");
+        let outcome = quorate(&["backup", &folder, &file, "--before", &divided, "--json"]);
+        let _ = fs::remove_file(file);
+        serde_json::from_str::<Json>(&outcome.stdout).is_ok_and(|report| report["complete"] == true)
+    });
     first.kill(0);
     second.kill(0);
     for (name, time, wanted) in [("old", &alone, &earlier), ("new", &divided, &later)] {

@@ -179,7 +179,8 @@ pub(crate) fn leader(nodes: &Nodes) -> usize {
 #[test]
 fn all_views_name_the_leader_and_the_keys_of_each_database() {
     let nodes = Nodes::start_with(3, &["--suspect-timeout", "5000"]);
-    let (leader, mut client) = (leader(&nodes), nodes.client(0));
+    let leader = leader(&nodes);
+    let mut client = nodes.client(leader);
     assert_eq!(
         ["SET a 1", "SELECT 15", "MSET a 1 b 2"].map(|request| client.ask(request)),
         ["OK"; 3]
@@ -326,12 +327,18 @@ fn a_script_counts_as_one_request() {
     let rates =
         || Vec::from_iter(list(&status(port)["load"]["per_second"]).iter().map(Value::as_u64));
     wait_until("a first sample", || !rates().is_empty());
+    let next_sample = || {
+        let before = rates().len();
+        wait_until("another sample", || rates().len() > before);
+        before + 1
+    };
+    // The earlier samples count the requests that waited for the node to start.
+    let earlier = next_sample();
     let script = "EVAL \"for i = 1, 1000 do redis.call('GET', 'k') end return 1\" 0";
     (0..100).for_each(|_| assert_eq!(client.ask(script), "1"));
-    let before = rates().len();
-    wait_until("another sample", || rates().len() > before);
+    next_sample();
     // A sample covers at least two seconds.
-    let sum = rates().into_iter().flatten().sum::<u64>();
+    let sum = rates().into_iter().skip(earlier).flatten().sum::<u64>();
     assert!((1..100).contains(&sum), "{:?}", rates());
 }
 

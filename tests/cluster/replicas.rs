@@ -136,7 +136,7 @@ fn a_node_that_missed_too_much_is_repaired() {
     assert!(nodes.client(1).table(&samples).iter().all(|held| *held == value));
 }
 
-fn wait_aof(client: &mut Client, words: &str) -> [String; 2] {
+pub(crate) fn wait_aof(client: &mut Client, words: &str) -> [String; 2] {
     let here = client.ask(&format!("WAITAOF {words}"));
     let [others, _end] = [(); 2].map(|()| client.line().expect("a reply").expect("a line"));
     [here, others]

@@ -154,7 +154,8 @@ fn sighup_reloads_what_it_can_and_names_the_rest() {
     let names = ["maxmemory", "appendfsync", "slowlog-max-len", "loglevel"];
     assert_eq!(names.map(|name| parameter(&mut client, name)), ["1048576", "always", "7", "debug"]);
     assert_ne!(parameter(&mut client, "maxclients"), "20");
-    assert!(client.ask("AUTH old").starts_with("WRONGPASS") && client.ask("AUTH new") == "OK");
+    client.wait_for("AUTH new", "OK");
+    assert!(client.ask("AUTH old").starts_with("WRONGPASS"));
     assert_eq!(client.ask("SAVE"), "OK");
     wait_until("more detail", || {
         fs::read_to_string(&log).is_ok_and(|text| text.contains("checkpoint synced"))

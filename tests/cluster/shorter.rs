@@ -6,6 +6,7 @@ use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::Instant};
 use super::{
     common::{Nodes, PATIENCE, quorate, wait_until},
     directory::{expect_refusal, files},
+    replicas::wait_aof,
 };
 
 const EVERYSEC: &[&str] = &["--fsync", "everysec"];
@@ -125,7 +126,12 @@ fn acknowledged_writes_survive_a_shorter_log_of_one_node() {
 fn peers_know_the_length_of_a_log() {
     let mut nodes = Nodes::start(3);
     for (frames, lost) in [(0, false), (KEYS / 2, true)] {
-        write(&nodes, 0);
+        // A node that falls behind would put many writes into one frame.
+        let mut client = nodes.client(1);
+        for key in 0..KEYS {
+            client.wait_for(&format!("SET k{key} of-{key}"), "OK");
+            assert_eq!(wait_aof(&mut client, "1 0 0")[0], "1");
+        }
         nodes.kill(1);
         forget(&nodes.directory(1));
         shorten(&nodes.directory(1), frames);
@@ -134,7 +140,8 @@ fn peers_know_the_length_of_a_log() {
             nodes.client(1).wait_for(&format!("GET k{key}"), &format!("of-{key}"));
         }
         let process = nodes.process(1);
+        let has_recovered = || process.logged().contains("recovered from the other members");
+        wait_until("a recovery, only after a loss", || has_recovered() == lost);
         assert_eq!(process.logged().contains("recovers the missing writes from its peers"), lost);
-        assert_eq!(process.logged().contains("recovered from the other members"), lost);
     }
 }

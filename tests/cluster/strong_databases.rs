@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use super::common::{
-    Client, Nodes, Process, answers, free_ports, quorate, run_with_input, wait_until,
+    Client, Nodes, Process, answers, free_ports, quorate, run_with_input, wait_for, wait_until,
 };
 
 const AUTO: &[&str] = &["--strong-databases", "auto"];
@@ -18,7 +18,9 @@ fn address(nodes: &Nodes) -> String {
 fn is_strong(port: u16) -> bool {
     let mut client = Client::connect(port);
     assert_eq!(client.ask("SELECT 1"), "OK");
-    let reply = client.ask("INCRBY probe 0");
+    let is_final =
+        |reply: &String| !reply.starts_with("NOREPLICAS") && !reply.starts_with("INDOUBT");
+    let reply = wait_for("a leader", || Some(client.ask("INCRBY probe 0")).filter(is_final));
     assert!(reply == "0" || reply.contains("needs the strong database"), "{reply}");
     if reply == "0" {
         client.ask("DEL probe");

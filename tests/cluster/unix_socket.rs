@@ -123,14 +123,7 @@ fn the_first_byte_of_a_peer_does_not_make_a_client_a_peer() {
 fn a_client_that_connects_during_the_recovery_stays() {
     let (mut nodes, socket) = prepare(&["--fsync", "everysec"]);
     nodes.start_all();
-    let value = "v".repeat(20_000);
-    let requests: Vec<String> = (0..10_000).map(|n| format!("SET k{n} {value}\n")).collect();
-    assert!(connect(&socket).pipeline(&requests).iter().all(|reply| reply == "OK"));
-    nodes.kill(0);
-    let _process = Process::start(&nodes.args(0));
-    let mut client = connect(&socket);
-    let first = client.ask("PING");
-    assert!(first.starts_with("LOADING quorate is loading its data ("), "{first}");
+    let (mut client, value) = nodes.restart_into_loading(|| connect(&socket));
     client.wait_for("GET k9999", &value);
     assert!(client.ask("CLIENT INFO").contains(&format!(" addr={socket}:0 ")));
 }

@@ -62,7 +62,9 @@ fn deleted_keys_stay_deleted_and_writes_of_the_absent_member_are_handed_over_or_
         assert_eq!(client.ask("DEL deleted"), "1");
     }
     churn(&nodes, 1, (1, "quorum"));
-    assert!(nodes.process(0).logged().contains("they are now removed without it"));
+    wait_until("a line in the log", || {
+        nodes.process(0).logged().contains("they are now removed without it")
+    });
 
     // One member that knows the horizon is enough, even after a restart. A later write makes sure that the horizon is
     // in its log.
@@ -79,7 +81,7 @@ fn deleted_keys_stay_deleted_and_writes_of_the_absent_member_are_handed_over_or_
         assert_eq!(eventual.table(&keys), [absent, "old", "new", "new", absent, absent]);
     }
     assert!(saved(&nodes, 2).contains("*3\r\n$3\r\nSET\r\n$3\r\nown\r\n$6\r\nlonely\r\n"));
-    assert!(nodes.process(2).logged().contains("unmerged-1.resp"));
+    wait_until("a line in the log", || nodes.process(2).logged().contains("unmerged-1.resp"));
     nodes.restart(0);
     client(&nodes, 0, 2).wait_for("GET dropped", absent);
 }

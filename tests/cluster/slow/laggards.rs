@@ -67,7 +67,7 @@ fn a_follower_whose_entries_are_gone_gets_a_snapshot_and_keeps_it() {
     let mut nodes = Nodes::start_with(3, &["--fsync", "everysec"]);
     let values = Limits::DEFAULT.entries_kept / VALUE_SIZE * 5 / 4;
     let follower = write_while_down(&mut nodes, values, true);
-    assert!(nodes.process(follower).logged().contains(SNAPSHOT));
+    wait_until("a line in the log", || nodes.process(follower).logged().contains(SNAPSHOT));
 
     // From here on only the follower has the last write, so it must lead with what it has on its disk.
     let leader = nodes.leader();

@@ -199,7 +199,7 @@ fn a_first_start_waits_for_a_busy_store() {
     });
     let process = Process::spawn(store.command(&nodes.args(0)));
     wait_until("a failed restore", || process.logged().contains("tries again to restore"));
-    assert!(process.logged().contains("SlowDown"));
+    wait_until("a line in the log", || process.logged().contains("SlowDown"));
     store.set_rule(|_, _| None);
     nodes.adopt(0, process);
     wait_for_strong(nodes.ports[0]);
@@ -217,7 +217,7 @@ fn old_objects_expire_in_a_store_that_refuses_to_overwrite() {
     upload(&store, &nodes, "the-value");
     expire(&store, &nodes, "the-value");
     wait_until("a problem", || is_behind(&nodes, 0));
-    assert!(nodes.process(0).logged().contains("MaxVersionsExceeded"));
+    wait_until("a line in the log", || nodes.process(0).logged().contains("MaxVersionsExceeded"));
     succeed(&store, &["verify", ARCHIVE]);
 }
 

@@ -5,7 +5,7 @@
 
 use std::{env, fs, time::Instant};
 
-use crate::common::{Client, Nodes, Process, wait_for, wait_until};
+use crate::common::{Client, Nodes, wait_for, wait_until};
 
 /// Number of keys that the tests write.
 const KEYS: usize = 50;
@@ -44,14 +44,9 @@ fn a_majority_of_a_formed_cluster_serves_without_the_others() {
 #[test]
 fn a_starting_node_reports_its_progress() {
     let mut nodes = Nodes::start_with(1, &["--fsync", "everysec"]);
-    let value = "v".repeat(20_000);
-    let requests: Vec<String> = (0..10_000).map(|n| format!("SET k{n} {value}\n")).collect();
-    assert!(nodes.client(0).pipeline(&requests).iter().all(|reply| reply == "OK"));
-    nodes.kill(0);
-    let _process = Process::start(&nodes.args(0));
-    let mut client = wait_for("a port that is open", || Client::try_connect(nodes.ports[0]));
-    let first = client.ask("PING");
-    assert!(first.starts_with("LOADING quorate is loading its data ("), "{first}");
+    let port = nodes.ports[0];
+    let connect = || wait_for("a port that is open", || Client::try_connect(port));
+    let (mut client, value) = nodes.restart_into_loading(connect);
     assert_eq!(client.ask("SELECT 0"), "OK");
     client.wait_for("GET k9999", &value);
     assert!(client.info("persistence").contains("loading:0\r\n"));
