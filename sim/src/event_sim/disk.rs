@@ -444,7 +444,7 @@ impl World<'_> {
                 {
                     // A member repairs by itself. A single node's operator starts it with `--repair`.
                     self.note_damage(id);
-                    if self.hosts.len() == 1 {
+                    if config.members.len() == 1 {
                         self.note_loss_of_only_replica(id);
                     }
                     mode = Mode::Repair { suffix: self.hosts[id].incarnation.to_string() };

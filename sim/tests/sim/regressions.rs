@@ -95,3 +95,8 @@ fn documents_in_tiny_pieces_have_time_to_commit() {
 fn a_follower_reports_that_its_leader_cannot_commit() {
     assert_eq!(failure(include_str!("regressions/leader_that_cannot_commit.json")), None);
 }
+
+#[test]
+fn the_repair_of_the_last_remaining_member_may_lose_entries() {
+    assert_eq!(failure(include_str!("regressions/damage_at_the_last_member.json")), None);
+}
