@@ -372,13 +372,15 @@ impl<'c> World<'c> {
     /// Runs the workload and the faults, then the final phase. Returns how many milliseconds the nodes that stay up
     /// needed to agree.
     fn run_workload(&mut self) -> Result<u64, Failure> {
-        let quiet_at_ms = self.case.quiet_at_ms();
+        let (quiet_at_ms, config) = (self.case.quiet_at_ms(), &self.case.config);
+        // A backup asks one node after another, and each may wait for a leader first.
+        let until_ms = quiet_at_ms + HANG_MS + config.nodes as u64 * config.timeout_ms();
         while !(self.faults_on == 0
             && self.net.now_us / 1000 >= quiet_at_ms
             && self.sessions.are_done()
             && self.sim_clients.iter().all(SimClient::is_done))
         {
-            if self.net.now_us / 1000 > quiet_at_ms + HANG_MS && self.faults_on == 0 {
+            if self.net.now_us / 1000 > until_ms && self.faults_on == 0 {
                 return Err(Failure::new(Kind::Harness, "workload", "clients don't end"));
             }
             self.advance(COMPARE_MS)?;

@@ -100,3 +100,8 @@ fn a_follower_reports_that_its_leader_cannot_commit() {
 fn the_repair_of_the_last_remaining_member_may_lose_entries() {
     assert_eq!(failure(include_str!("regressions/damage_at_the_last_member.json")), None);
 }
+
+#[test]
+fn a_backup_has_time_to_ask_every_node_of_a_cluster_without_a_leader() {
+    assert_eq!(failure(include_str!("regressions/backup_without_a_leader.json")), None);
+}
