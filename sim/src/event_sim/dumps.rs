@@ -55,7 +55,9 @@ impl DumpFiles {
             && self.append_only.is_some_and(|it| it < node.tables().version());
         match node.poll_dump(true) {
             Some(DumpPart::Begin(version)) => {
-                let is_comparable = node.tables().version() == version;
+                // Tables that load the leader's snapshot have its version before they have its keys.
+                let is_comparable =
+                    node.tables().version() == version && node.raft_applied().is_some();
                 (self.version, self.expected) = (version, is_comparable.then(|| strings_of(node)));
                 self.bytes.clear();
             }

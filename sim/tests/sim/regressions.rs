@@ -105,3 +105,8 @@ fn the_repair_of_the_last_remaining_member_may_lose_entries() {
 fn a_backup_has_time_to_ask_every_node_of_a_cluster_without_a_leader() {
     assert_eq!(failure(include_str!("regressions/backup_without_a_leader.json")), None);
 }
+
+#[test]
+fn a_dump_is_not_compared_with_tables_that_load_a_snapshot() {
+    assert_eq!(failure(include_str!("regressions/dump_before_a_snapshot.json")), None);
+}
