@@ -38,6 +38,8 @@ fn crowd(chance: &mut Chance, case: &mut Case, oversized: Oversized) -> Oversize
     let limits = &mut case.config.limits;
     limits.entry_piece = PIECE;
     limits.entries_window = limits.entries_window.min(WINDOW_MAX);
+    // As with the real limits, what is read from the disk for a member must fit the window.
+    limits.log_read_size = limits.log_read_size.min(limits.entries_window as usize / 2);
     let (room, nodes) = (chance.between(60_000, 100_000), case.config.nodes as u64);
     let (first_node, is_spread) = (chance.below(nodes), chance.percent(50));
     let kinds: &[LargeWrite] =
