@@ -110,3 +110,8 @@ fn a_backup_has_time_to_ask_every_node_of_a_cluster_without_a_leader() {
 fn a_dump_is_not_compared_with_tables_that_load_a_snapshot() {
     assert_eq!(failure(include_str!("regressions/dump_before_a_snapshot.json")), None);
 }
+
+#[test]
+fn a_first_shard_whose_logs_diverge_may_apply_an_acl_file_again() {
+    assert_eq!(failure(include_str!("regressions/acl_file_in_diverged_logs.json")), None);
+}

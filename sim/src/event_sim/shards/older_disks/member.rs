@@ -55,6 +55,7 @@ pub(in crate::event_sim::shards) fn diverge(
     let all @ [holder, copied, absent] = [0, 1, 2].map(|role| first + (role + ahead) % 3);
     world.log(format_args!("n{copied} will vote with an older disk, while n{holder} is down"));
     world.raft_log(first).is_off = true;
+    world.acl_files.is_rolled_back |= first == 0;
     world.go_down(absent, true);
     let copy = world.hosts[copied].drive.copy();
     write(world, [holder, copied], &format!("SET {key} earlier"), chance)?;
