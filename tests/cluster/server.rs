@@ -1,12 +1,8 @@
-//! Server commands on real sockets: client addresses, MONITOR, SHUTDOWN, and fairness between
-//! clients.
+//! Server commands on real sockets: client addresses, MONITOR and SHUTDOWN.
 
-use std::{
-    io::Read as _,
-    time::{Duration, Instant},
-};
+use std::io::Read as _;
 
-use super::common::{Client, Nodes, wait_until};
+use super::common::{Nodes, wait_until};
 
 /// The limit on the unread output of a MONITOR client, and what the socket buffers hold in addition.
 const UNREAD: usize = 1 << 20;
@@ -128,45 +124,4 @@ fn shutdown_stops_a_node_like_sigterm() {
     nodes.client(1).wait_for("GET k", "v");
     nodes.restart(0);
     nodes.client(0).wait_for("GET k", "v");
-}
-
-/// Checks the longest time that a client with small requests waits while another one lists all keys, deletes thousands
-/// at once and so on. The limit is generous: executed in one turn, each of these would take hundreds of milliseconds in
-/// a test build.
-#[test]
-fn one_greedy_client_does_not_stop_the_others() {
-    const KEYS: usize = 100_000;
-    const BOUND: Duration = Duration::from_millis(250);
-    let nodes = Nodes::start_eventual(1);
-    let mut greedy = nodes.client(0);
-    for first in (0..KEYS).step_by(5000) {
-        let pairs: String = (first..first + 5000).map(|n| format!(" k{n} v")).collect();
-        assert_eq!(greedy.ask(&format!("MSET{pairs}")), "OK");
-    }
-    let many: String = (0..5000).map(|n| format!(" k{n}")).collect();
-    let requests =
-        [format!("EXISTS{many}"), format!("DEL{many}"), "KEYS *".to_owned(), "FLUSHALL".to_owned()];
-    for request in requests {
-        let done = std::sync::atomic::AtomicBool::new(false);
-        let worst = std::thread::scope(|scope| {
-            let modest = scope.spawn(|| {
-                let (mut client, mut worst) = (nodes.client(0), Duration::ZERO);
-                while !done.load(std::sync::atomic::Ordering::Relaxed) {
-                    let asked = Instant::now();
-                    assert_eq!(client.ask("ECHO here"), "here");
-                    worst = worst.max(asked.elapsed());
-                }
-                worst
-            });
-            greedy.send(format!("{request}\nPING\n").as_bytes());
-            while greedy.line().expect("in time").expect("a line") != "PONG" {}
-            done.store(true, std::sync::atomic::Ordering::Relaxed);
-            modest.join().expect("it is answered")
-        });
-        let name = request.split(' ').next().expect("a word");
-        println!("{name}: the longest wait was {worst:?}");
-        assert!(worst < BOUND, "{name} made another client wait {worst:?}");
-    }
-    let mut client = Client::connect(nodes.ports[0]);
-    assert_eq!(client.ask("DBSIZE"), "0");
 }

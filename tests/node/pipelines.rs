@@ -47,6 +47,44 @@ fn each_keys_of_a_pipeline_gets_its_own_reply_in_one_step_and_in_slices() {
     }
 }
 
+/// Returns how many requests of another client are answered while `request` runs.
+fn replies_to_others_during(cluster: &mut Cluster, request: &str) -> usize {
+    let [greedy, modest] = [(); 2].map(|()| cluster.connect(0));
+    cluster.send(greedy, format!("SELECT 2\n{request}\nPING\n").as_bytes());
+    for count in 0..10_000 {
+        cluster.send(modest, b"ECHO here\n");
+        while cluster.deliver() {}
+        assert_eq!(cluster.take_received(modest), b"here\n");
+        if cluster.take_received(greedy).ends_with(b"PONG\n") {
+            return count;
+        }
+        cluster.run_due();
+        cluster.run_disks();
+    }
+    panic!("the request does not end");
+}
+
+#[test]
+fn a_request_for_many_keys_does_not_stop_other_clients() {
+    let mut cluster = Cluster::new(Setup { nodes: 1, ..Setup::default() });
+    let writer = cluster.connect(0);
+    assert_eq!(cluster.ask(writer, b"SELECT 2\n"), b"OK\n");
+    for first in (0..100_000).step_by(5000) {
+        let pairs: String = (first..first + 5000).map(|n| format!(" k{n} v")).collect();
+        assert_eq!(cluster.ask(writer, format!("MSET{pairs}\n").as_bytes()), b"OK\n");
+    }
+    let many: String = (0..5000).map(|n| format!(" k{n}")).collect();
+    for request in [&format!("EXISTS{many}"), &format!("DEL{many}"), "KEYS *"] {
+        let count = replies_to_others_during(&mut cluster, request);
+        assert!(count >= 20, "{count} replies during {request:.6}");
+    }
+    // FLUSHALL answers before it has removed the keys, and removes them in later turns.
+    replies_to_others_during(&mut cluster, "FLUSHALL");
+    let turns = (0..10_000).take_while(|_| cluster.run_due()).count();
+    assert!(turns >= 20, "{turns} turns");
+    assert_eq!(cluster.ask(writer, b"DBSIZE\n"), b"0\n");
+}
+
 #[test]
 fn a_stream_read_without_block_does_not_wait_for_the_commit_of_the_one_before() {
     let mut stage = Stage::new(1, 3);
