@@ -1,6 +1,12 @@
 //! The tools of Redis as clients, if they are installed.
 
-use super::common::{Nodes, installed, run_with_input};
+use std::{
+    io::{self, Read as _, Write as _},
+    net::{Shutdown, TcpListener},
+    thread,
+};
+
+use super::common::{Client, Nodes, installed, run_with_input, wait_for};
 
 #[test]
 fn redis_cli_talks_to_a_node() {
@@ -29,19 +35,42 @@ fn redis_cli_talks_to_a_node() {
     assert_eq!(run_with_input("redis-cli", &["-p", &ports[0]], session), "OK\n1\nOK\n\n");
 }
 
+/// Runs `redis-cli --pipe`, and returns its output. A relay gives the node all of the input at once: on a busy machine
+/// the tool may pause, and a node takes a client that pauses after lines with LF for a person.
+fn pipe_without_pause(client: &Client, file: &str) -> String {
+    /// The tool ends with CRLF and an ECHO of 20 bytes in RESP.
+    const END_SIZE: usize = 43;
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    listener.set_nonblocking(true).expect("a socket");
+    let port = listener.local_addr().expect("it is bound").port().to_string();
+    let mut node = client.stream();
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let (mut tool, _) = wait_for("redis-cli", || listener.accept().ok());
+            tool.set_nonblocking(false).expect("a socket");
+            let mut input = vec![0; file.len() + END_SIZE];
+            tool.read_exact(&mut input).expect("the file and the ECHO");
+            node.write_all(&input).expect("the node reads");
+            io::copy(&mut node, &mut tool).expect("the replies");
+        });
+        let output = run_with_input("redis-cli", &["-p", &port, "--pipe"], file.as_bytes());
+        client.stream().shutdown(Shutdown::Both).expect("it is connected");
+        output
+    })
+}
+
 #[test]
 fn redis_cli_pipes_files_with_any_line_ends() {
     if !installed("redis-cli") {
         return;
     }
     let nodes = Nodes::start(1);
-    let port = nodes.ports[0].to_string();
     for (count, end) in [(1, "\n"), (10_000, "\n"), (10_000, "\r\n")] {
         let line = |n| format!("SET key{n} \"a value of {n}\"{end}");
         let file: String = (0..count).map(line).collect();
         // The last line may have no end.
         for file in [&file, file.trim_end()] {
-            let said = run_with_input("redis-cli", &["-p", &port, "--pipe"], file.as_bytes());
+            let said = pipe_without_pause(&nodes.client(0), file);
             assert!(said.ends_with(&format!("errors: 0, replies: {count}\n")), "{said}");
         }
     }

@@ -360,6 +360,33 @@ fn held_replies_that_wait_for_the_disk_are_counted() {
     talk.check_count();
 }
 
+/// What `redis-cli --pipe` sends after a file, and the reply to it.
+const LAST_ECHO: &str = "\r\n*2\r\n$4\r\nECHO\r\n$20\r\n01234567890123456789\r\n";
+const LAST_REPLY: &str = "$20\r\n01234567890123456789\r\n";
+
+#[test]
+fn a_client_that_pauses_gets_plain_text() {
+    for (sent, pause) in [("PING\n", 5), ("PING\nPING\n", 50), ("PING\nPI", 500)] {
+        let mut talk = Talk::served();
+        talk.send(sent.as_bytes());
+        talk.cluster.advance(Millis(pause - 1));
+        assert_eq!(talk.send(b""), b"", "{sent:?}");
+        talk.cluster.advance(Millis(1));
+        assert_eq!(talk.send(b""), "PONG\n".repeat(sent.matches('\n').count()).as_bytes());
+    }
+}
+
+#[test]
+fn a_node_that_was_frozen_does_not_take_that_for_a_pause_of_a_piped_file() {
+    let mut talk = Talk::served();
+    for _ in 0..20 {
+        assert_eq!(talk.send(b"PING\nPING\n"), b"");
+        talk.cluster.advance_frozen(Millis(100));
+    }
+    let expected = "+PONG\r\n".repeat(40) + LAST_REPLY;
+    assert_eq!(talk.send(LAST_ECHO.as_bytes()), expected.as_bytes());
+}
+
 #[test]
 fn escapes_read_back() {
     let all: Vec<u8> = (0..=255).chain([b'x'; 50]).collect();

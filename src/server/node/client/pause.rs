@@ -32,18 +32,21 @@ pub(crate) struct Pauses {
 struct PauseCheck {
     link: LinkId,
     at: Instant,
-    /// Silence counts only from this time on, because the node was not reading from the client before.
-    read_since: Instant,
+    /// Bytes that the client had sent at the previous check.
+    received: u64,
+    /// For how long the client has been silent. Each check adds one `STEP`, however late it comes: a node that is slow
+    /// or frozen does not know what the client did meanwhile.
+    silence: Millis,
 }
 
 impl Pauses {
     /// Waits for a pause of a client that has sent its first line.
     pub(crate) fn expect(&mut self, now: Now, link: LinkId, table: &Connections) {
-        if let Some(Client { connection, .. }) = table.get(link)
+        if let Some(Client { connection, client_info, .. }) = table.get(link)
             && connection.is_undecided()
         {
-            let look = PauseCheck { link, at: now.mono + STEP, read_since: now.mono };
-            self.checks.push_back(look);
+            let (at, received) = (now.mono + STEP, client_info.received);
+            self.checks.push_back(PauseCheck { link, at, received, silence: Millis(0) });
         }
     }
 
@@ -66,11 +69,12 @@ impl Pauses {
                 0 => PAUSE,
                 _ => PAUSE_IN_LINE,
             };
-            let unread = is_full || connection.is_paused();
-            let read_since = if unread { now.mono } else { look.read_since };
-            if read_since.max(client_info.heard) + pause > now.mono {
+            let received = client_info.received;
+            let is_silent = received == look.received && !is_full && !connection.is_paused();
+            let silence = Millis(if is_silent { look.silence.0 + STEP.0 } else { 0 });
+            if silence < pause {
                 let at = now.mono + STEP;
-                self.checks.push_back(PauseCheck { at, read_since, ..look });
+                self.checks.push_back(PauseCheck { at, received, silence, ..look });
                 continue;
             }
             table.write(look.link, |client| client.connection.on_pause());
