@@ -178,7 +178,8 @@ pub struct Moment(u64);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Session {
-    pub(crate) batches: VecDeque<Batch>,
+    /// A batch is boxed because it is large, and moves between this queue and `spare` for each request.
+    pub(crate) batches: VecDeque<Box<Batch>>,
     pub(crate) attempt: Attempt,
     pub(crate) replies: Replies,
     /// The excerpts of dropped replies, until `Sessions::update` collects them.
@@ -228,7 +229,7 @@ pub(crate) struct Session {
     pub(crate) moment: Moment,
     /// When the session last read a follower's tables, and their version at that time.
     pub(crate) last_read: Option<(Moment, Version)>,
-    spare: Option<Batch>,
+    spare: Option<Box<Batch>>,
 }
 
 impl Submission<'_> {
@@ -388,7 +389,7 @@ impl Session {
                 spare.likely_reads = 0;
                 spare
             }
-            None => Batch {
+            None => Box::new(Batch {
                 requests: Requests::new(context),
                 first: 0,
                 places: VecDeque::new(),
@@ -396,7 +397,7 @@ impl Session {
                 class: Class::Read,
                 blocks,
                 likely_reads: 0,
-            },
+            }),
         });
     }
 
@@ -433,7 +434,8 @@ impl Session {
 
     /// Whether the first batch waits for its paused search, or for an index that is behind the keys of this node.
     pub(crate) fn awaits_index(&self, tables: &Tables) -> bool {
-        let Some(Batch { requests, first, .. }) = self.batches.front() else { return false };
+        let Some(batch) = self.batches.front() else { return false };
+        let Batch { requests, first, .. } = &**batch;
         if let Some(is_running) = requests.search.is_running(*first, tables) {
             return is_running;
         }

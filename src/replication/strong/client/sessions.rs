@@ -122,7 +122,7 @@ impl Sessions {
     /// Returns the blocking commands that have started.
     pub(crate) fn blocking_batches(&self) -> impl Iterator<Item = &Batch> {
         let blocking = self.all.iter().flatten().filter(|session| session.block.is_some());
-        blocking.filter_map(|session| session.batches.front())
+        blocking.filter_map(|session| session.batches.front().map(Box::as_ref))
     }
 
     /// Returns a session. [`Sessions::update`] must be called after a change to its attempt.
@@ -171,7 +171,7 @@ impl Sessions {
     pub(crate) fn blocking_keys(&self) -> (usize, usize) {
         let mut all = Vec::new();
         let batches = self.blocked.keys().filter_map(|client| self.get(*client)?.batches.front());
-        for Batch { requests, first, .. } in batches {
+        for Batch { requests, first, .. } in batches.map(Box::as_ref) {
             let called = requests.called(*first);
             let keys = called.keys_of(requests.args(*first)).into_iter();
             // The second key of BLMOVE and BRPOPLPUSH is the destination.
@@ -280,7 +280,7 @@ impl Sessions {
 
     /// Returns the first batch of each session that can start an attempt.
     pub(crate) fn queued_batches(&self) -> impl Iterator<Item = &Batch> {
-        self.queued().filter_map(|client| self.get(client)?.batches.front())
+        self.queued().filter_map(|client| self.get(client)?.batches.front().map(Box::as_ref))
     }
 
     /// Removes and returns the next session that can start an attempt.

@@ -142,7 +142,8 @@ impl Engine {
 
     /// Returns a client's unanswered batches of requests, oldest first.
     pub fn open_batches(&mut self, client: LinkId) -> impl Iterator<Item = &mut Batch> {
-        self.sessions.get_mut(client).into_iter().flat_map(|session| &mut session.batches)
+        let session = self.sessions.get_mut(client);
+        session.into_iter().flat_map(|session| &mut session.batches).map(Box::as_mut)
     }
 
     /// Returns the number of clients with requests in progress, and the size of those requests in bytes.
@@ -186,7 +187,8 @@ impl Engine {
     /// Whether one of the client's requests may block on a key, or depends on another shard.
     pub fn may_wait_long(&self, client: LinkId) -> bool {
         self.sessions.get(client).is_some_and(|session| {
-            matches!(session.attempt, Attempt::Routed) || session.batches.iter().any(Batch::blocks)
+            matches!(session.attempt, Attempt::Routed)
+                || session.batches.iter().any(|batch| batch.blocks())
         })
     }
 

@@ -200,7 +200,6 @@ impl Tx<'_> {
         keys: impl Iterator<Item = &'k [u8]>,
         hashed: &mut Prefetched<'k>,
     ) {
-        hashed.clear();
         self.tables.prefetch_in(self.db, keys, hashed);
     }
 

@@ -2,8 +2,8 @@
 
 use std::hash::{Hash, Hasher};
 
+use arrayvec::ArrayVec;
 use slab::Slab;
-use smallvec::SmallVec;
 
 use super::undo::VersionedShardState;
 use super::{
@@ -92,7 +92,7 @@ pub struct Tables {
 }
 
 /// Hashed keys whose records are being prefetched.
-pub type Prefetched<'k> = SmallVec<[Key<'k>; PREFETCH_MAX]>;
+pub type Prefetched<'k> = ArrayVec<Key<'k>, PREFETCH_MAX>;
 
 /// A state to which the tables can be rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -469,7 +469,7 @@ impl Tables {
     /// Prefetches the records of some keys into the CPU cache, and returns the hashed keys. A lookup waits for memory
     /// three times, and here all keys take each of those steps together.
     pub fn prefetch<'k>(&self, keys: impl Iterator<Item = (StrongDb, &'k [u8])>) -> Prefetched<'k> {
-        let (mut hashed, mut databases) = (SmallVec::new(), SmallVec::<[_; PREFETCH_MAX]>::new());
+        let (mut hashed, mut databases) = (ArrayVec::new(), ArrayVec::<_, PREFETCH_MAX>::new());
         for (db, key) in keys.take(PREFETCH_MAX) {
             let (database, key) = (self.database(db), self.key(key));
             database.prefetch_slot(key);
@@ -482,7 +482,7 @@ impl Tables {
         hashed
     }
 
-    /// Like `prefetch`, for keys of one database. Appends the hashed keys to `hashed`.
+    /// Like `prefetch`, for keys of one database. Replaces the contents of `hashed` with the hashed keys.
     #[inline]
     pub fn prefetch_in<'k>(
         &self,
@@ -491,6 +491,7 @@ impl Tables {
         hashed: &mut Prefetched<'k>,
     ) {
         let database = self.database(db);
+        hashed.clear();
         for key in keys.take(PREFETCH_MAX) {
             let key = self.key(key);
             database.prefetch_slot(key);
