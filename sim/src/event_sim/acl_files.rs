@@ -20,7 +20,8 @@ pub(super) struct AclFiles {
     pub(super) contents: Vec<AclFile>,
     /// The newest committed users.
     pub(super) users: Arc<Catalog>,
-    /// Whether the first shard has started from older disks. It then no longer knows which contents it has applied.
+    /// Whether the first shard has started from older disks, or its logs have diverged. It then no longer knows which
+    /// contents it has applied.
     pub(super) is_rolled_back: bool,
     /// The contents that have been in force.
     applied: BTreeSet<usize>,

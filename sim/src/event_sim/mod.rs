@@ -84,7 +84,8 @@ mod stop;
 mod users;
 mod vectors;
 
-/// A workload that is still running this long after its last step counts as hung.
+/// A workload that is still running this long after its last step counts as hung. The time that a backup needs to ask
+/// every node is added.
 const HANG_MS: u64 = 60_000;
 /// Maximum number of events in a row without simulated time advancing.
 const SPIN_MAX: u64 = 1_000_000;
