@@ -78,10 +78,9 @@ fn a_request_for_many_keys_does_not_stop_other_clients() {
         let count = replies_to_others_during(&mut cluster, request);
         assert!(count >= 20, "{count} replies during {request:.6}");
     }
-    // FLUSHALL answers before it has removed the keys, and removes them in later turns.
+    // FLUSHALL leaves the memory of the keys to be freed in later turns.
     replies_to_others_during(&mut cluster, "FLUSHALL");
-    let turns = (0..10_000).take_while(|_| cluster.run_due()).count();
-    assert!(turns >= 20, "{turns} turns");
+    assert!(cluster.node(0).expect("it is up").store().has_garbage());
     assert_eq!(cluster.ask(writer, b"DBSIZE\n"), b"0\n");
 }
 

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, iter::Peekable, sync::Arc};
 
-use smallvec::SmallVec;
+use arrayvec::ArrayVec;
 
 use super::{
     access, audit,
@@ -63,7 +63,8 @@ pub(super) fn takes(
 
 /// Submits the next requests of a pipeline that need no special handling as one run, and returns their size in bytes.
 /// Most requests take this path.
-#[inline(always)]
+// Inside the parser, the compiler takes this function's loop for cold code, and inlines nothing into it.
+#[inline(never)]
 pub(super) fn submit_run<'a>(
     call: &mut Call<'_>,
     requests: &mut Peekable<impl Iterator<Item = (Args<'a>, usize)>>,
@@ -75,9 +76,10 @@ pub(super) fn submit_run<'a>(
     }
     let (user, db) = (connection.limited_user(), connection.db_number());
     let is_limited = user.is_some() || call.node.strong.lua().disabled != CommandSet::EMPTY;
-    let mut run = SmallVec::<[_; PREFETCH_MAX]>::new();
+    let mut run = ArrayVec::<_, PREFETCH_MAX>::new();
     let (mut taken, mut last_size, mut may_write) = (0, 0, false);
     while let Some(&(args, size)) = requests.peek()
+        && !run.is_full()
         && taken + size <= size_max
         && let Some(called) = args.get(0).and_then(lookup)
         && called.is_plain
