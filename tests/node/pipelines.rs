@@ -1,6 +1,6 @@
 //! Requests that arrive while earlier ones of their connection are under way (L8).
 
-use base::{limits::Limits, time::Millis};
+use base::{limits::Limits, slot::SLOTS, time::Millis};
 use data::store::strong::StrongDb;
 use harness::cluster::{Cluster, Setup};
 
@@ -66,7 +66,7 @@ fn replies_to_others_during(cluster: &mut Cluster, request: &str) -> usize {
 
 #[test]
 fn a_request_for_many_keys_does_not_stop_other_clients() {
-    let mut cluster = Cluster::new(Setup { nodes: 1, ..Setup::default() });
+    let mut cluster = Cluster::new(Setup { nodes: 1, slots: SLOTS, ..Setup::default() });
     let writer = cluster.connect(0);
     assert_eq!(cluster.ask(writer, b"SELECT 2\n"), b"OK\n");
     for first in (0..100_000).step_by(5000) {
