@@ -381,7 +381,8 @@ fn a_node_that_was_frozen_does_not_take_that_for_a_pause_of_a_piped_file() {
     let mut talk = Talk::served();
     for _ in 0..20 {
         assert_eq!(talk.send(b"PING\nPING\n"), b"");
-        talk.cluster.advance_frozen(Millis(100));
+        talk.cluster.pass(Millis(100));
+        talk.cluster.settle();
     }
     let expected = "+PONG\r\n".repeat(40) + LAST_REPLY;
     assert_eq!(talk.send(LAST_ECHO.as_bytes()), expected.as_bytes());

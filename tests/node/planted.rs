@@ -46,13 +46,22 @@ found_by! {
         ForgetsScriptReads => a_key_that_a_script_has_read_again_is_not_forgotten,
         CachesReleased => a_key_that_moves_between_other_shards_is_dropped,
         CachesEmptyCluster => a_client_of_an_empty_cluster_drops_what_it_has_read_when_that_joins,
+        HoldsInvalidation => an_invalidation_does_not_wait_for_the_reply_of_another_shard,
+    }
+    shard_libraries {
+        ChangesLibrariesAlone => the_error_that_a_library_exists_waits_for_the_other_shards,
+        KeepsOwnLibraries => a_cluster_that_joins_has_the_libraries_in_place_of_its_own_before_it_is_given_slots,
+        JoinsWithoutLibraries => a_cluster_that_joins_has_the_libraries_in_place_of_its_own_before_it_is_given_slots,
+        SendsUncommittedLibraries => a_change_that_the_first_shard_does_not_commit_is_not_copied,
     }
     shard_links {
+        KeepsFirstMembers => a_starting_node_finds_a_shard_whose_members_were_all_replaced,
         NamesItselfEarly => a_shard_that_is_added_again_under_another_address_keeps_its_links,
         KeepsStaleDial => a_node_that_learns_the_members_of_a_new_shard_dials_them_at_once,
         KeepsPlanToItself => a_shard_that_misses_a_plan_gets_it_from_the_one_that_gives_it_slots,
     }
     shard_messages {
+        KeepsStreamsOfOldId => subscribers_are_counted_and_served_after_their_shard_gets_another_number,
         UnsubscribesEarly => the_answer_to_unsubscribe_follows_the_earlier_messages_of_other_shards,
         FeedsUncommitted => a_message_that_a_failover_takes_back_reaches_no_other_shard,
         ConfirmsByOwnLog => a_subscriber_gets_exactly_the_messages_that_have_counted_it,
@@ -109,6 +118,7 @@ found_by! {
         ServesUnsure => after_a_disaster_recovery_start_a_shard_serves_only_when_it_has_compared_its_slots,
         IgnoresLaterOwners => a_shard_that_hears_of_later_owners_gives_its_slots_up_and_takes_the_later_plan,
         ForgetsLastOwner => a_leaving_shard_stays_although_one_on_older_disks_claims_its_slots,
+        IgnoresSecondAssignment => two_plans_with_one_number_do_not_move_slots_back_and_forth,
         HidesOrphans => slots_that_a_shard_has_lost_are_reported_and_an_operator_gets_them_back_empty,
         DropsUnclaimed => keys_of_slots_that_no_other_shard_has_are_kept,
         IgnoresReminders => a_cluster_that_has_forgotten_that_it_is_a_shard_serves_nothing_until_it_is_one_again,
@@ -117,6 +127,7 @@ found_by! {
         OvertakesErrands => an_operation_for_this_shard_does_not_overtake_a_relayed_request,
         DoubtsEarly => a_write_in_doubt_does_not_replace_a_later_one,
         HostsLate => a_write_in_doubt_does_not_replace_a_later_one,
+        IgnoresPauseInTurn => a_host_that_was_frozen_within_a_turn_refuses_a_write_that_is_late_by_then,
         IgnoresClockOfGuest => a_write_wins_over_earlier_ones_of_its_node_at_another_host,
         IgnoresShardsOfPeers => a_node_that_has_lost_its_disk_does_not_take_itself_for_the_only_shard,
     }

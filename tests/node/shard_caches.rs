@@ -140,7 +140,7 @@ fn an_invalidation_that_overtakes_the_reply_with_the_old_value_is_repeated() {
 }
 
 #[test]
-fn an_invalidation_does_not_wait_for_the_reply_of_another_shard() {
+pub(crate) fn an_invalidation_does_not_wait_for_the_reply_of_another_shard() {
     let (mut shards, [own, key], [leader, node]) = two();
     let (client, other_leader) = (tracker(&mut shards, node, ""), shards.leader(1));
     assert_eq!(shards.say(client, &format!("GET {own}")), "_");

@@ -89,7 +89,7 @@ fn a_reply_waits_for_the_next_leader_of_a_shard() {
 }
 
 #[test]
-fn a_change_that_the_first_shard_does_not_commit_is_not_copied() {
+pub(crate) fn a_change_that_the_first_shard_does_not_commit_is_not_copied() {
     let mut stage = Stage::balanced(2, 3);
     let leader = stage.leader(0);
     stage.mute_leader(0);
@@ -100,7 +100,7 @@ fn a_change_that_the_first_shard_does_not_commit_is_not_copied() {
 }
 
 #[test]
-fn the_error_that_a_library_exists_waits_for_the_other_shards() {
+pub(crate) fn the_error_that_a_library_exists_waits_for_the_other_shards() {
     let mut stage = Stage::balanced(2, 3);
     stage.separate(0..3, 3..6);
     let clients = [0, 1].map(|node| stage.send(node, &load("", "f", 1)));
@@ -113,13 +113,17 @@ fn the_error_that_a_library_exists_waits_for_the_other_shards() {
 }
 
 #[test]
-fn a_cluster_that_joins_has_the_libraries_in_place_of_its_own_before_it_is_given_slots() {
+pub(crate) fn a_cluster_that_joins_has_the_libraries_in_place_of_its_own_before_it_is_given_slots()
+{
     let mut stage = Stage::new(2, 3);
-    assert_eq!(stage.ask(0, &replace(1)), "f");
-    // The stamp of these libraries is the higher one.
-    (0..20).for_each(|number| assert_eq!(stage.ask(3, &load("REPLACE", "own", number)), "own"));
-    let (first, second) = (stage.leader(0), stage.leader(1));
-    stage.add(1);
+    assert_eq!(stage.ask(0, "FLUSHALL"), "+OK");
+    let mut leaders = [0, 1].map(|shard| stage.leader(shard));
+    leaders.iter().for_each(|node| assert_eq!(stage.ask(*node, &load("", "own", 1)), "own"));
+    // Each cluster has its own range of stamps. The one with the higher range joins the other.
+    leaders.sort_by_key(|node| stage.cluster.node(*node).unwrap().tables().libraries().stamp);
+    let [first, second] = leaders;
+    assert_eq!(stage.ask(first, &format!("FUNCTION FLUSH;{}", replace(1))), "+OK f");
+    stage.send(first, &format!("SHARDS ADD localhost:{}", 9000 + second));
     let is_given_slots = |stage: &Stage| {
         let logged = stage.cluster.node(first).and_then(|it| it.tables().shard_state());
         logged.is_some_and(|logged| logged.assignment.has_several())

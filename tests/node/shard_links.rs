@@ -109,3 +109,26 @@ fn a_cluster_that_agrees_too_late_can_be_added_again() {
         assert!(refusal.contains("was a shard"), "{refusal}");
     }
 }
+
+#[test]
+pub(crate) fn a_starting_node_finds_a_shard_whose_members_were_all_replaced() {
+    let mut stage = Stage::balanced(2, 3);
+    for (old, other) in [(3, 4), (4, 5), (5, 3)] {
+        let id = stage.cluster.node(old).unwrap().members().me();
+        stage.kill(old);
+        let address = stage.cluster.retire(old);
+        stage.send(other, &format!("MEMBERS REPLACE {id} {address} DEAD"));
+        stage.run(500);
+        let configuration = stage.cluster.node(other).unwrap().configuration().clone();
+        stage.cluster.join(old, configuration, &address);
+        stage.cluster.wake(old);
+        stage.run(3000);
+    }
+    (0..3).for_each(|node| stage.cluster.crash(node));
+    for node in 0..3 {
+        stage.cluster.restart(node);
+        stage.cluster.wake(node);
+    }
+    stage.run(2000);
+    assert_eq!(stage.ask(0, "GET K2"), "old");
+}

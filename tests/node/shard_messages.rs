@@ -3,7 +3,7 @@
 use base::{limits::Limits, probe::Mutant, slot::Slot, time::Millis};
 use harness::cluster::{Cluster, Setup};
 
-use crate::{shards::Shards, three::holds_but_not_with};
+use crate::{shards::Shards, stage::Stage, three::holds_but_not_with};
 
 const NODES: usize = 3;
 const FIRST_CLUSTER_PORT: usize = 19_000;
@@ -542,4 +542,27 @@ fn a_cluster_that_joins_does_not_wait_for_the_messages_of_a_shard_that_was_remov
     assert_eq!(shards.heard(client, 3000), "");
     assert_eq!(shards.ask(0, "PUBLISH news a"), ":1");
     assert_eq!(shards.heard(client, 100), "message news a");
+}
+
+/// A cluster that has agreed too late to be shard 1 is added again, as shard 2.
+#[test]
+pub(crate) fn subscribers_are_counted_and_served_after_their_shard_gets_another_number() {
+    let mut stage = Stage::new(2, NODES);
+    members(1).for_each(|node| stage.cluster.stall_disk(node, true));
+    stage.add(1);
+    stage.run(12_000);
+    members(1).for_each(|node| stage.cluster.stall_disk(node, false));
+    stage.run(3000);
+    let clients = Vec::from_iter(members(1).map(|node| stage.send(node, "SUBSCRIBE K0 K2")));
+    clients.iter().for_each(|client| assert!(stage.heard(*client).starts_with("subscribe")));
+    stage.add(1);
+    stage.run(2000);
+    let open = clients.iter().filter(|client| !stage.cluster.is_closed(**client)).count();
+    assert_eq!(stage.ask(0, "PUBLISH K0 a;PUBLISH K2 a"), format!(":{open} :{open}"));
+    for node in members(1) {
+        let client = stage.send(node, "SUBSCRIBE K0 K2");
+        assert_eq!(stage.heard(client).matches("subscribe").count(), 2);
+        stage.ask(0, "PUBLISH K0 b;PUBLISH K2 b");
+        assert_eq!(stage.heard(client).matches("message").count(), 2);
+    }
 }

@@ -286,3 +286,25 @@ pub(crate) fn a_leaving_shard_stays_although_one_on_older_disks_claims_its_slots
     stage.stop(2);
     assert_eq!(stage.read(0, "K3"), "new new");
 }
+
+/// By the first plan the second shard leaves, and by the second it keeps its slots.
+#[test]
+pub(crate) fn two_plans_with_one_number_do_not_move_slots_back_and_forth() {
+    let mut stage = Stage::balanced(2, 1);
+    let plan = |stage: &Stage, node| stage.shard_state(node).map(|own| own.assignment.clone());
+    let before = plan(&stage, 1);
+    stage.copy_disks(0);
+    stage.send(0, "SHARDS REMOVE 1");
+    assert!(stage.run_until(1000, |stage| plan(stage, 1) != before));
+    stage.stop(1);
+    stage.go_back(0, false);
+    stage.run(1000);
+    assert_eq!(stage.ask(0, "SHARDS BALANCE 1000000000"), "+OK");
+    stage.start(1);
+    stage.run(1000);
+    let epoch = |stage: &Stage| stage.shard_state(0).unwrap().holding.owners.of(3).epoch;
+    let settled = epoch(&stage);
+    stage.run(500);
+    assert_eq!(epoch(&stage), settled);
+    assert_eq!(stage.ask(0, "MGET K0 K3"), "old old");
+}

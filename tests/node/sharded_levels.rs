@@ -176,6 +176,18 @@ pub(crate) fn a_write_in_doubt_does_not_replace_a_later_one() {
 }
 
 #[test]
+pub(crate) fn a_host_that_was_frozen_within_a_turn_refuses_a_write_that_is_late_by_then() {
+    let mut shards = Shards::new(2);
+    let (key, host, client) = (shards.key_of(1), shards.leader(1), shards.connect_to(2, 1));
+    assert_eq!(shards.await_reply(client, &format!("SET {key} first")), "+OK");
+    // The host has read its sockets a minute after its turn began.
+    let (node, now) = shards.0.drive(host).expect("it is up");
+    node.handle_inputs_received(now.mono + Millis(60_000));
+    shards.await_reply(client, &format!("SET {key} late"));
+    assert_eq!(shards.ask_in(2, host, &format!("GET {key}")), "first");
+}
+
+#[test]
 fn a_write_is_not_in_doubt_because_its_host_hands_over_the_lead() {
     let mut shards = Shards::new(2);
     let (key, host) = (shards.key_of(1), shards.leader(1));

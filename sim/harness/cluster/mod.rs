@@ -446,12 +446,6 @@ impl Cluster {
         self.settle();
     }
 
-    /// Advances time by `span` while no node runs, as on an overloaded machine. Then the timers fire late.
-    pub fn advance_frozen(&mut self, span: Millis) {
-        self.mono = self.mono + span;
-        self.settle();
-    }
-
     /// Advances time until `done` returns true, but by at most `span`. Returns the last result of `done`.
     pub fn advance_until(&mut self, span: Millis, mut done: impl FnMut(&Self) -> bool) -> bool {
         self.settle();

@@ -1,4 +1,4 @@
-//! The planted bugs. A simulator or a search must find each. A rule that only a scripted test checks gets none.
+//! The planted bugs. A simulator, a search or a scripted test must find each.
 
 named! {
     /// A planted bug.
@@ -472,6 +472,24 @@ named! {
         ForgetsLastOwner => "forgets_last_owner",
         /// S3: a leader does not send its target assignment to a shard that follows an earlier one.
         KeepsPlanToItself => "keeps_plan_to_itself",
+        /// S3: the target assignment keeps the members that a shard had when it joined.
+        KeepsFirstMembers => "keeps_first_members",
+        /// S9: a node checks the deadline of a relayed write by the time at which its turn began.
+        IgnoresPauseInTurn => "ignores_pause_in_turn",
+        /// S11: a node ignores a different target assignment that has the number of its own.
+        IgnoresSecondAssignment => "ignores_second_assignment",
+        /// S12: the first shard changes the libraries for its own clients, without waiting for the other shards.
+        ChangesLibrariesAlone => "changes_libraries_alone",
+        /// S12: a cluster that becomes a shard keeps its own libraries.
+        KeepsOwnLibraries => "keeps_own_libraries",
+        /// S12: a joining shard gets slots before it has the libraries.
+        JoinsWithoutLibraries => "joins_without_libraries",
+        /// S12: a leader sends libraries that are not committed.
+        SendsUncommittedLibraries => "sends_uncommitted_libraries",
+        /// A node keeps its Pub/Sub streams when its own shard gets another number.
+        KeepsStreamsOfOldId => "keeps_streams_of_old_id",
+        /// An invalidation waits for the reply to a request that was relayed to another shard.
+        HoldsInvalidation => "holds_invalidation",
         /// A node connects under its own name to a joining cluster, which may already be a shard.
         NamesItselfEarly => "names_itself_early",
         /// A node keeps dialing the old addresses of a shard although it has received new ones.

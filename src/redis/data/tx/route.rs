@@ -163,7 +163,10 @@ impl Requests {
             Route::Every => self.is_whole_here(at, shard_state),
             Route::First => shard_state.me == ShardId::FIRST,
             // Only the router waits for the other shards.
-            Route::Libraries => shard_state.me == ShardId::FIRST && is_relayed,
+            Route::Libraries => {
+                shard_state.me == ShardId::FIRST
+                    && (is_relayed || planted(Mutant::ChangesLibrariesAlone))
+            }
             Route::Slot(slot) if shard_state.serves(slot.0) => return Verdict::Here(Some(slot)),
             Route::Slot(slot)
                 if planted(Mutant::ServesReleased) && shard_state.holding.has_released(slot.0) =>

@@ -28,7 +28,7 @@ use base::{
     deadlines::Deadlines,
     limits::{Limits, Timing},
     members::{Members, Quorums, Votes},
-    probe::{Hook, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::{Db, NodeId, Version},
     time::{Instant, Now},
 };
@@ -358,7 +358,8 @@ impl<T: Requester> Quorum<T> {
     /// Whether the [deadline](Requester::deadline) of a write has passed. `now` alone can't tell, because the process
     /// may have been frozen since the turn began.
     pub fn has_passed(&self, now: Now, deadline: Instant) -> bool {
-        deadline <= now.mono.max(self.inputs_received_at)
+        deadline <= now.mono
+            || (deadline <= self.inputs_received_at && !planted(Mutant::IgnoresPauseInTurn))
     }
 
     /// Whether [`Quorum::end_turn`] has nothing to do.

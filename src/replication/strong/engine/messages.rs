@@ -679,12 +679,14 @@ impl Engine {
     /// Whether the last change of the libraries in a leader's tables is committed.
     pub fn has_committed_libraries(&self, tables: &Tables) -> bool {
         tables.libraries().changed() <= self.log.committed_version()
+            || planted(Mutant::SendsUncommittedLibraries)
     }
 
     fn propose_shard_state(&mut self, turn: &mut Turn<'_>, shard_state: &ShardState) {
         // The stamp of a joining cluster can't be compared with those of the first shard (S12).
         let joins = shard_state.me != ShardId::FIRST && turn.tables.shard_state().is_none();
-        if joins && turn.tables.libraries().stamp != Version::NONE {
+        let has_libraries = turn.tables.libraries().stamp != Version::NONE;
+        if joins && has_libraries && !planted(Mutant::KeepsOwnLibraries) {
             tracing::warn!("this cluster becomes a shard, and drops its own libraries");
             self.log.change_silently(turn, |tx| tx.set_libraries(&Libraries::default()));
         }

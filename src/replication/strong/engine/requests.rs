@@ -187,7 +187,7 @@ impl Engine {
     /// Whether one of the client's requests may block on a key, or depends on another shard.
     pub fn may_wait_long(&self, client: LinkId) -> bool {
         self.sessions.get(client).is_some_and(|session| {
-            matches!(session.attempt, Attempt::Routed)
+            (matches!(session.attempt, Attempt::Routed) && !planted(Mutant::HoldsInvalidation))
                 || session.batches.iter().any(|batch| batch.blocks())
         })
     }

@@ -412,6 +412,7 @@ impl Shards {
         if let Some(own) = &mut self.assignment
             && (own.cluster, own.number) == (assignment.cluster, assignment.number)
             && own != assignment
+            && !planted(Mutant::IgnoresSecondAssignment)
         {
             tracing::warn!(number = own.number, "shard 0 has made two plans with the same number");
             own.number += 1;

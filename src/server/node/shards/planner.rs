@@ -61,7 +61,10 @@ impl Planner<'_> {
                 self.state_of_leader(shard.id)
             };
             if let Some((listed, state)) = next.get_mut(shard.id).zip(state) {
-                listed.members.clone_from(&state.members);
+                let is_listed = shard.phase != Phase::Joining && !listed.members.is_empty();
+                if !(planted(Mutant::KeepsFirstMembers) && is_listed) {
+                    listed.members.clone_from(&state.members);
+                }
                 listed.token = state.role.token;
             }
             match shard.phase {
@@ -72,9 +75,9 @@ impl Planner<'_> {
                     if state
                         .is_some_and(|state| state.keys == 0 || planted(Mutant::JoinsWithKeys)) =>
                 {
-                    if !self.shard_links.has_libraries(shard.id, libraries)
-                        || self.awaits_users(shard.id, &assignment.catalog)
-                    {
+                    let has_libraries = self.shard_links.has_libraries(shard.id, libraries)
+                        || planted(Mutant::JoinsWithoutLibraries);
+                    if !has_libraries || self.awaits_users(shard.id, &assignment.catalog) {
                         continue;
                     }
                     tracing::info!(shard = %shard.id, "a shard has joined, and gets its share of the slots");

@@ -143,7 +143,7 @@ impl IncomingStreams {
         shard_links: &mut ShardLinks,
     ) {
         let former = std::mem::replace(&mut self.me, me);
-        if former == me {
+        if former == me || planted(Mutant::KeepsStreamsOfOldId) {
             return;
         }
         self.merge.has_gap |= self.merge.is_on();
