@@ -115,3 +115,8 @@ fn a_dump_is_not_compared_with_tables_that_load_a_snapshot() {
 fn a_first_shard_whose_logs_diverge_may_apply_an_acl_file_again() {
     assert_eq!(failure(include_str!("regressions/acl_file_in_diverged_logs.json")), None);
 }
+
+#[test]
+fn the_history_from_before_a_single_node_lost_its_checkpoint_can_be_recovered() {
+    assert_eq!(failure(include_str!("regressions/history_before_a_lost_checkpoint.json")), None);
+}

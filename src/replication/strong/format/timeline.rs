@@ -93,6 +93,8 @@ struct Start {
     origin: Origin,
     /// The last entry in the checkpoint's snapshot, or the damage that hides it.
     head: Result<Stamp, String>,
+    /// Whether the snapshot is from after the initial import.
+    is_imported: bool,
 }
 
 /// A committed entry that will be applied next, with its changes if it has data.
@@ -164,12 +166,13 @@ impl Timeline {
     pub fn open<D: Disk>(disk: &mut D) -> Result<Self, HistoryError> {
         let (listing, mut starts) = (Listing::new(disk).map_err(HistoryError::Disk)?, Vec::new());
         for origin in listing.origins() {
-            let mut head = None;
+            let (mut head, mut is_imported) = (None, false);
             let read = listing.read_first_frame(disk, origin, &mut |entry| {
                 let Entry::Strong(part) = entry else { return };
                 match (Part::decode(part), &mut head) {
                     (Some(Part::Begin(of)), None) => {
                         head = Some(Stamp::new(of.snapshot.last, None));
+                        is_imported = of.import.is_done();
                     }
                     (Some(part), Some(head)) => {
                         head.time_ms = head.time_ms.or_else(|| part.time_ms())
@@ -188,7 +191,7 @@ impl Timeline {
                 }
                 Err(ReadError::Disk(error)) => return Err(HistoryError::Disk(error)),
             };
-            starts.push(Start { origin, head });
+            starts.push(Start { origin, head, is_imported });
         }
         Ok(Self { listing, starts })
     }
@@ -355,9 +358,11 @@ impl Timeline {
         std::iter::successors(self.start_before(point, self.starts.len()), earlier).collect()
     }
 
-    /// Whether the log begins anew at this start, with an empty snapshot, as it does after a repair.
+    /// Whether the log begins anew at this start, as it does after a repair. A member then has an empty snapshot. A
+    /// single node that has lost its checkpoint keeps its position, and repeats the initial import.
     fn is_reset(&self, start: usize) -> bool {
-        start > 0 && self.starts[start].stamp().is_some_and(|head| head.index == 0)
+        let is_imported = self.starts[start].is_imported;
+        start > 0 && self.starts[start].stamp().is_some_and(|head| head.index == 0 || !is_imported)
     }
 
     /// Returns the newest of the first `count` starts that is known to be before a point. Failing that, it returns the
