@@ -120,3 +120,8 @@ fn a_first_shard_whose_logs_diverge_may_apply_an_acl_file_again() {
 fn the_history_from_before_a_single_node_lost_its_checkpoint_can_be_recovered() {
     assert_eq!(failure(include_str!("regressions/history_before_a_lost_checkpoint.json")), None);
 }
+
+#[test]
+fn a_backup_has_a_deletion_whose_tombstone_is_removed_during_its_second_pass() {
+    assert_eq!(failure(include_str!("regressions/tombstone_removed_during_a_backup.json")), None);
+}

@@ -11,7 +11,8 @@
 //!
 //! A tombstone is removed once all nodes have it. So a node that is queried late may have no trace of a key that an
 //! earlier node still returned. By then the earlier node has dropped the key too. So the slots in which the replicas
-//! differ are read from all queried nodes a second time, and only that pass counts.
+//! differ are read from all queried nodes a second time, and a key is left out if none of them still has it. Otherwise
+//! the highest version of both passes wins, because a tombstone can also be removed during the second pass.
 //!
 //! A node that was away for a long time may still return such a deleted key. The key is left out if another node lacks
 //! it and has a horizon at or above its version.
@@ -102,7 +103,7 @@ struct Pass {
     /// In the first pass: the sum of the record hashes, by node and slot.
     sums: Vec<Vec<u64>>,
     is_second: bool,
-    /// In the second pass, by node: the lowest horizon that it reported and, unless that is 0, the hashes of its keys.
+    /// In the second pass, by node: the lowest horizon that it reported, and the hashes of its keys.
     horizons: Vec<(u64, Vec<u64>)>,
 }
 
@@ -147,6 +148,11 @@ impl ClusterCopy {
     pub fn lose(&mut self, node: usize) {
         self.nodes.retain(|other| *other != node);
         self.pass = Pass::over(&self.range);
+        // A newer record of that node would hide the one that the others return.
+        let Some(db) = self.wanted.front().copied() else { return };
+        for (key, version) in self.versions_in_pass(db) {
+            self.store.remove(db, &key, version);
+        }
     }
 
     /// Merges a reply from the node that `next()` named. The argument `next` is the cursor for the following request.
@@ -206,9 +212,12 @@ impl ClusterCopy {
             self.pass.horizons.iter_mut().for_each(|(_, keys)| keys.sort_unstable());
             for (key, version) in self.versions_in_pass(db) {
                 let name = hash(self.seed, &key, Version::NONE);
-                let is_deleted = self.pass.horizons.iter().any(|(horizon, keys)| {
-                    (1..=*horizon).contains(&version.hlc()) && keys.binary_search(&name).is_err()
-                });
+                let lacks = |keys: &[u64]| keys.binary_search(&name).is_err();
+                let nodes = || self.pass.horizons.iter();
+                let is_deleted = nodes().all(|(_, keys)| lacks(keys))
+                    || nodes().any(|(horizon, keys)| {
+                        (1..=*horizon).contains(&version.hlc()) && lacks(keys)
+                    });
                 if is_deleted {
                     self.store.remove(db, &key, version);
                 }
@@ -224,10 +233,6 @@ impl ClusterCopy {
                 (0..self.range.end).map(|slot| slot >= self.range.start && differs(slot)).collect();
             if differing.contains(&true) {
                 self.pass = Pass::at(differing, true);
-                // A newer record of a node that is lost by now would hide the one that the others return.
-                for (key, version) in self.versions_in_pass(db) {
-                    self.store.remove(db, &key, version);
-                }
                 return;
             }
         }
@@ -300,7 +305,7 @@ impl Pass {
     }
 
     fn note_key(&mut self, key: u64) {
-        if let Some((1.., keys)) = self.horizons.get_mut(self.turn) {
+        if let Some((_, keys)) = self.horizons.get_mut(self.turn) {
             keys.push(key);
         }
     }
@@ -408,7 +413,7 @@ mod tests {
         let mut whole = copy(3, vec![0, 1, 2], Db::QUORUM);
         assert_eq!(play(&mut whole, &[&[("a", 2)]]), [0]);
         whole.lose(0);
-        assert_eq!(play(&mut whole, &[&[("a", 1)][..]; 4]), [1, 2, 1, 2]);
+        assert_eq!(play(&mut whole, &[&[("a", 1)][..]; 4]), [1, 2]);
         assert_eq!(held(whole), [("a".to_owned(), 1)]);
     }
 
@@ -419,6 +424,15 @@ mod tests {
         assert_eq!(play(&mut whole, &[&both, &one, &one, &one]), [0, 1, 0, 1]);
         assert_eq!(whole.next(), Next::Nothing);
         assert_eq!(held(whole), [("a".to_owned(), 1)]);
+    }
+
+    /// The first node lags until its second reply. Then the key is deleted everywhere, and its tombstone is removed.
+    #[test]
+    fn a_deletion_during_the_second_pass_does_not_bring_an_old_value_back() {
+        let mut whole = copy(3, vec![0, 1], Db::QUORUM);
+        let (old, new) = ([("a", 1)], [("a", 2)]);
+        assert_eq!(play(&mut whole, &[&old, &new, &old, &[]]), [0, 1, 0, 1]);
+        assert_eq!(held(whole), [("a".to_owned(), 2)]);
     }
 
     #[test]
