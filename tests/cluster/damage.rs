@@ -142,6 +142,11 @@ fn a_single_node_with_damage_stops_and_asks() {
     nodes.adopt(0, Process::start(&args));
     nodes.client(0).wait_for("GET k19", "19");
     assert!(quorate(&["status", &nodes.ports[0].to_string()]).stdout.contains("may be lost): "));
+    // The history goes on after the gap.
+    wait_until("a checkpoint", || nodes.process(0).logged().contains("checkpoint complete"));
+    assert_eq!(nodes.client(0).ask("FLUSHDB"), "OK");
+    let history = quorate(&["history", "--from", &format!("localhost:{}", nodes.ports[0])]);
+    assert!(history.stdout.contains("FLUSH"), "{}{}", history.stdout, history.stderr);
 }
 
 #[test]

@@ -118,9 +118,13 @@ impl Node {
         self.gc.on_links_changed(now, &self.setup.timing);
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
         if let Some(description) = &found.damage {
-            let loss =
-                if self.members.len() == 1 { "; acknowledged writes may be lost" } else { "" };
+            let is_alone = self.members.len() == 1;
+            let loss = if is_alone { "; acknowledged writes may be lost" } else { "" };
             self.damage.on_found(now.mono, &format!("{description}{loss}"));
+            // The history can't be read across the gap, so it continues only from the next checkpoint.
+            if is_alone {
+                self.checkpoint.want();
+            }
         }
         self.clients.accounts.on_recovered(&found, self.cluster.has_logged_bootstrap());
         self.monitoring.observer.is_catching_up =

@@ -87,7 +87,12 @@ impl Coverage {
             "can't read the history of {name} up to the present\n  {}",
             reasons.join("\n  ")
         );
-        let text = with_advice(text.trim_end().to_owned());
+        let mut text = with_advice(text.trim_end().to_owned());
+        if let Some(last) = self.spans.last().filter(|_| self.is_current) {
+            let first = last.positions.start();
+            text +=
+                &format!("\nIt is whole from position {first} on; use --since for a later event");
+        }
         Err(if self.damage.is_empty() { Failure::Remote(text) } else { Failure::Refused(text) })
     }
 
