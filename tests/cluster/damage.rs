@@ -14,7 +14,7 @@ use log::{
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
-    common::{Client, Nodes, Process, quorate, wait_until},
+    common::{Client, Nodes, Process, quorate, wait_for, wait_until},
     directory::{expect_refusal, files, killed_node, name},
     fleet::{Fleet, wait_for_members},
 };
@@ -142,11 +142,31 @@ fn a_single_node_with_damage_stops_and_asks() {
     nodes.adopt(0, Process::start(&args));
     nodes.client(0).wait_for("GET k19", "19");
     assert!(quorate(&["status", &nodes.ports[0].to_string()]).stdout.contains("may be lost): "));
-    // The history goes on after the gap.
+
+    // The history has the writes on both sides of the gap.
     wait_until("a checkpoint", || nodes.process(0).logged().contains("checkpoint complete"));
     assert_eq!(nodes.client(0).ask("FLUSHDB"), "OK");
-    let history = quorate(&["history", "--from", &format!("localhost:{}", nodes.ports[0])]);
-    assert!(history.stdout.contains("FLUSH"), "{}{}", history.stdout, history.stderr);
+    let (address, file) =
+        (format!("localhost:{}", nodes.ports[0]), damaged.with_file_name("early"));
+    let early = quorate(&["backup", "--from", &address, file.to_str().unwrap(), "--before", "4"]);
+    assert!(file.exists(), "{}", early.stderr);
+    let undo = quorate(&["undo", &address, "--yes"]);
+    assert_eq!(nodes.client(0).ask("GET k19"), "19", "{}", undo.stderr);
+}
+
+#[test]
+fn undo_says_from_where_a_damaged_history_is_whole() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    (0..20).for_each(|n| assert_eq!(client.ask(&format!("SET k{n} v")), "OK"));
+    assert_eq!(["SAVE", "SET b 2", "FLUSHDB"].map(|request| client.ask(request)), ["OK"; 3]);
+    flip(&wait_for("history", || files(&nodes.directory(0), "old-log-").pop()));
+    let address = format!("localhost:{}", nodes.ports[0]);
+    let refusal = quorate(&["undo", &address, "--yes"]).stderr;
+    let (_, advice) = refusal.split_once("It is whole from position ").expect(&refusal);
+    let since = advice.split(' ').next().unwrap();
+    let undo = quorate(&["undo", &address, "--yes", "--since", since]);
+    assert_eq!(nodes.client(0).ask("GET b"), "2", "{}", undo.stderr);
 }
 
 #[test]

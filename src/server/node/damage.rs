@@ -25,6 +25,8 @@ pub(crate) struct Damage {
     /// Whether this node was damaged at a merge of the logs, and has not yet received the merged log from a leader.
     /// Its other databases are complete.
     pub(crate) awaits_log: bool,
+    /// Whether the start has replayed a gap, and the node has not served since.
+    pub(crate) has_gap: bool,
 }
 
 /// The progress of the checkpoint that replaces damaged files.

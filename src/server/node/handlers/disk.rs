@@ -76,7 +76,10 @@ impl Node {
         self.cluster.replay(&entry);
         match entry {
             Entry::Strong(part) => self.recover_strong(part),
-            Entry::Gap => self.strong.handle_gap(),
+            Entry::Gap => {
+                self.damage.has_gap = true;
+                self.strong.handle_gap();
+            }
             Entry::PeerLog { member, incarnation, last } => {
                 self.peers.logs.recover(member, incarnation, last);
             }
@@ -118,13 +121,9 @@ impl Node {
         self.gc.on_links_changed(now, &self.setup.timing);
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
         if let Some(description) = &found.damage {
-            let is_alone = self.members.len() == 1;
-            let loss = if is_alone { "; acknowledged writes may be lost" } else { "" };
+            let loss =
+                if self.members.len() == 1 { "; acknowledged writes may be lost" } else { "" };
             self.damage.on_found(now.mono, &format!("{description}{loss}"));
-            // The history can't be read across the gap, so it continues only from the next checkpoint.
-            if is_alone {
-                self.checkpoint.want();
-            }
         }
         self.clients.accounts.on_recovered(&found, self.cluster.has_logged_bootstrap());
         self.monitoring.observer.is_catching_up =
@@ -246,10 +245,25 @@ impl Node {
         }
     }
 
+    /// Asks for a checkpoint if a single node has gone on across a gap, because its history continues only from there.
+    /// It waits until the node serves, and so has written to its log. An earlier checkpoint would get the name of the
+    /// repair's, which holds the history from before the gap.
+    fn maybe_continue_history(&mut self) {
+        if self.strong.is_serving() {
+            self.damage.has_gap = false;
+            if self.members.len() == 1 {
+                self.checkpoint.want();
+            }
+        }
+    }
+
     /// Returns the next batch for the log. Call this only while the disk is not writing a batch.
     pub fn poll_append(&mut self) -> Option<Append<'_>> {
         let logged = self.group_commit.logged();
         self.damage.maybe_begin_repair(&mut self.checkpoint);
+        if self.damage.has_gap {
+            self.maybe_continue_history();
+        }
         let wanted = self.checkpoint.log_room(logged);
         let is_held = wanted == 0 && self.has_batch_that_can_wait();
         self.checkpoint.set_holds_log(is_held);

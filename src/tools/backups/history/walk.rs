@@ -90,8 +90,9 @@ impl Coverage {
         let mut text = with_advice(text.trim_end().to_owned());
         if let Some(last) = self.spans.last().filter(|_| self.is_current) {
             let first = last.positions.start();
-            text +=
-                &format!("\nIt is whole from position {first} on; use --since for a later event");
+            text += &format!(
+                "\nIt is whole from position {first} on; to undo a later event, add --since {first}"
+            );
         }
         Err(if self.damage.is_empty() { Failure::Remote(text) } else { Failure::Refused(text) })
     }
@@ -133,10 +134,10 @@ impl Coverage {
             self.damage
                 .extend(damage.iter().map(|what| format!("{name}: {}", escape_controls(what))));
             self.spans = merge([&self.spans[..], &spans].concat());
-            let Some(proof) = proof.filter(|_| damage.is_empty()) else { break };
+            let Some(proof) = proof else { break };
             self.is_current =
                 self.spans.last().is_some_and(|last| *last.positions.end() > proof.position);
-            if self.is_current || !retry.pause() {
+            if self.is_current || !damage.is_empty() || !retry.pause() {
                 break;
             }
         }
