@@ -246,8 +246,8 @@ impl Node {
     }
 
     /// Asks for a checkpoint if a single node has gone on across a gap, because its history continues only from there.
-    /// It waits until the node serves, and so has written to its log. An earlier checkpoint would get the name of the
-    /// repair's, which holds the history from before the gap.
+    /// The checkpoint must wait until the node serves, and so has written to its log. Otherwise it would overwrite the
+    /// repair's checkpoint, which holds the history from before the gap.
     fn maybe_continue_history(&mut self) {
         if self.strong.is_serving() {
             self.damage.has_gap = false;
