@@ -35,8 +35,8 @@
 //! 3. `node/commands/strong.rs` checks the room in memory and on disk, and submits the request to the engine, which
 //!    keeps it in the client's session (`strong/client/session.rs`) until it is answered.
 //! 4. At the end of the turn `strong/engine/requests.rs` takes it. A follower forwards it to the leader.
-//! 5. The leader calls the command's function (`data/command/run/`) with a [`data::tx::Tx`]. That changes the table,
-//!    keeps the undo, and adds the change to the entry of this turn.
+//! 5. The leader (`strong/leader/runner.rs`) calls the command's function (`data/command/run/`) with a
+//!    [`data::tx::Tx`]. That changes the table, keeps the undo, and adds the change to the entry of this turn.
 //! 6. Raft sends the entry to the followers while the leader writes it to its own [`log`]. It is committed when a
 //!    majority has it on disk. Followers then apply its changes (`strong/replication/applied.rs`). A large entry is
 //!    split into pieces, which are committed together.

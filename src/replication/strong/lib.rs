@@ -5,12 +5,15 @@
 //! writes to the leader and finds their replies in the log; it answers reads itself once it has a read index.
 //!
 //! This crate knows nothing of connections, sockets or files, and a client is only a number to it. The node owns the
-//! tables and an [`Engine`], and runs each turn like this:
+//! tables and an [`Engine`]. It calls the engine's parts directly for what concerns only one of them, and runs each
+//! turn like this:
 //!
 //! ```text
-//!   submit, handle_frame, handle_written     requests, messages of other members, completions of the disk
-//!   end_turn                                 runs requests, appends and applies entries, retries and fails attempts
-//!   poll_finished, poll_frames, poll_write   replies, messages for other members, records for the disk
+//!   Sessions::submit, Engine::handle_frame       requests, and messages of other members
+//!   Disk::on_written                             completions of the disk
+//!   Engine::end_turn                             runs requests, appends and applies entries, and ends attempts
+//!   Sessions::poll_finished, Post::poll_frames   replies, and messages for other members
+//!   Replicator::poll_write                       records for the disk
 //! ```
 //!
 //! An *origin node* is a node of any shard that has a link to this shard's leader, to relay requests or move slots.
@@ -27,19 +30,21 @@
 //! | `progress` | the steps toward a slow commit, for which requests wait |
 //! | `upgrade` | the import of the keys of a release before Raft |
 //! | `format` | the contents of entries, checkpoints and backups |
-//! | `replication` | Raft, the entries that are applied, the disk, and snapshots for followers |
+//! | `replication` | the [`Replicator`]: Raft, the entries that are applied, the disk, and snapshots for followers |
 //! | `standbys` | the registration of standbys, and the entries that each reads next |
 //! | `pubsub` | subscriber counts, and committed entries for subscribers and caching clients |
+//! | `feeds` | the [`Feeds`], which pass committed entries to the last two, and to Redis replicas |
 //! | `shard` | what every member keeps if there are several shards |
-//! | `client` | the requests of this node's clients, until they are answered |
+//! | `client` | the [`Sessions`]: the requests of this node's clients, until they are answered |
 //! | `leader` | what only a leader has |
-//! | `engine` | the interface, and the order of a turn |
+//! | `engine` | the order of a turn, and the inputs that concern several parts |
 
 mod allowance;
 mod client;
 mod count;
 mod digests;
 mod engine;
+mod feeds;
 mod format;
 mod leader;
 mod message;
@@ -51,6 +56,8 @@ mod replication;
 mod request_id;
 mod shard;
 mod standbys;
+#[cfg(test)]
+mod testing;
 mod turn;
 mod upgrade;
 
@@ -58,17 +65,17 @@ pub use crate::{
     allowance::Allowance,
     client::{
         attempts::suspect_replies,
+        follower::FollowerReads,
         forwarding::Routed,
-        session::{Batch, Moment, Outcome, Place, Unblock},
+        session::{Batch, Moment, Outcome, Place, Session, Unblock},
+        sessions::Sessions,
         spread::Replication,
         submission::{After, Submission, Ticket},
     },
     count::Count,
     digests::Digests,
-    engine::{
-        messages::Notification,
-        state::{Engine, Lag},
-    },
+    engine::{messages::Notification, state::Engine},
+    feeds::Feeds,
     format::{
         backup::{BackupReader, BackupWriter, Keys, MalformedPart, Piece},
         outline::Outline,
@@ -76,10 +83,13 @@ pub use crate::{
         replay::{ChangeCounts, Replay, Stamp},
         timeline::{CommittedEntry, HistoryError, Point, Recovered, Span, Timeline, Walked},
     },
-    leader::{origins::Response, slow_commands::SlowCommands},
+    leader::{
+        origins::Response, shard_view::ShardView, slow_commands::SlowCommands, writer::Writer,
+    },
     message::{
         BlockProgress, COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, ReplyList, name_of_message,
     },
+    post::Post,
     pubsub::{
         backlog::{Backlog, Released, Succession, notes_in},
         events::{Address, CommittedEvent, CommittedEvents},
@@ -89,17 +99,23 @@ pub use crate::{
     },
     replication::changes_between,
     replication::{
+        detached::Detached,
+        disk::Disk,
+        elections::Elections,
         log_reader::LogRead,
         merge::{Merged, Participant},
-        raft_log::TIME_AHEAD_MAX_MS,
+        raft_log::{RaftLog, TIME_AHEAD_MAX_MS},
+        replicator::Replicator,
+        status::Lag,
     },
     request_id::{OriginId, RequestId, Sender},
     shard::{
         rollback::{Certainty, Rollback, unverified},
+        state::Shard,
         transfer::{Obstacle, Progress, Step, Transfer},
     },
     standbys::{
-        StandbyLimits,
+        StandbyLimits, Standbys,
         tail::{Gap, LogPosition},
     },
     turn::{Hooks, RequestWatcher, Turn},

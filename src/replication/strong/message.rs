@@ -184,6 +184,12 @@ pub(crate) fn decode_replies(bytes: &[u8]) -> Option<Replies> {
     encoding::decode::<ReplyList, _>(bytes)
 }
 
+pub(crate) const MALFORMED: &str = "a message about the strong databases can't be read";
+
+pub(crate) const fn check(is_valid: bool) -> Result<(), &'static str> {
+    if is_valid { Ok(()) } else { Err(MALFORMED) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

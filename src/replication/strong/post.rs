@@ -15,7 +15,7 @@ const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 16 * 1024 * 
 const KEPT_SIZE_MAX: usize = 2 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Post {
+pub struct Post {
     /// Outgoing frames, keyed by receiver and by whether they are answers.
     frames: BTreeMap<(NodeId, bool), Vec<u8>>,
     encoded: Vec<u8>,
@@ -71,7 +71,7 @@ impl Post {
     /// Passes the outgoing frames to `show`, with the receiving member and whether they are answers, and then clears
     /// them.
     #[inline]
-    pub(crate) fn take(&mut self, mut show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
+    pub fn poll_frames(&mut self, mut show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
         for (&(to, is_answer), frames) in
             self.frames.iter_mut().filter(|(_, frames)| !frames.is_empty())
         {
@@ -96,7 +96,7 @@ impl Post {
     }
 
     /// Returns the bytes of the buffered parts from all members.
-    pub(crate) fn begun_size(&self) -> usize {
+    pub fn begun_size(&self) -> usize {
         self.begun.values().map(Vec::len).sum()
     }
 

@@ -58,7 +58,7 @@ impl Claims<'_> {
         if watermarks.awaited().is_some_and(|donor| !linked(donor)) {
             return Some("it waits for the GC watermark of a member that is not connected");
         }
-        (self.strong.digests().differed > 0)
+        (self.strong.log().digests.differed > 0)
             .then_some("it has found that its keys differ from the leader's")
     }
 
@@ -71,7 +71,7 @@ impl Claims<'_> {
     /// Whether this node knows that the leader has registered this client as blocked.
     #[must_use]
     pub fn is_waiting(&self, link: LinkId) -> bool {
-        self.strong.is_blocked(link)
+        self.strong.sessions.is_blocked(link)
     }
 
     /// Whether this node may hold tombstones or expired records at or below its GC watermark, while no sweep is in

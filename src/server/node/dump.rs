@@ -255,8 +255,8 @@ impl Dumps {
             }
             Readiness::Ready => self.wanted = None,
         }
-        let version = parts.strong.committed_version();
-        let snapshot = parts.strong.begin_committed_snapshot(parts.tables);
+        let version = parts.strong.log().committed_version();
+        let snapshot = parts.strong.replicator.log.begin_committed_snapshot(parts.tables);
         if planted(Mutant::DumpLacksKeys) {
             parts.tables.narrow_snapshot(snapshot, 0..1);
         }
@@ -288,7 +288,7 @@ impl Dumps {
         running.has_progressed = true;
         running.unsynced.take_if(|batch| parts.log.is_durable(*batch));
         running.targets.append_only &=
-            is_last || running.version == parts.strong.committed_version();
+            is_last || running.version == parts.strong.log().committed_version();
         if running.targets.are_none() {
             self.abandon(parts.tables);
             return self.parts.pop_front();

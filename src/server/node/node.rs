@@ -248,7 +248,7 @@ impl Node {
         let drain = self.setup.timing.drain;
         let from = if planted(Mutant::DrainsTooLong) { now.mono + drain } else { now.mono };
         self.stopping.draining = Some(from + drain);
-        self.strong.write_all();
+        self.strong.replicator.disk.write_all();
         self.shut_clients(now);
     }
 
@@ -362,9 +362,9 @@ impl Node {
             .map(|stream| stream.outbox().len() > 0 || stream.repair().is_needed());
         let owed = clients_owed || peers_owed.any(|owed| owed) || !self.group_commit.is_idle();
         !owed
-            && !self.strong.has_unwritten()
-            && !self.strong.can_hand_over()
-            && self.strong.load().0 == 0
+            && !self.strong.replicator.has_unwritten()
+            && !self.strong.log().can_hand_over()
+            && self.strong.sessions.busy() == 0
     }
 
     /// Whether a client has sent SHUTDOWN, or this node is removed. The driver then calls `handle_shutdown`.
@@ -408,7 +408,7 @@ impl Node {
     /// Whether everything that this node has to log is durable.
     #[must_use]
     pub fn is_durable(&self) -> bool {
-        self.group_commit.is_idle() && !self.strong.has_unwritten()
+        self.group_commit.is_idle() && !self.strong.replicator.has_unwritten()
     }
 
     /// Whether this node votes: the cluster is bootstrapped, and this node has either lost no data since then or has
@@ -466,7 +466,7 @@ impl Node {
 
     /// See [`Raft::confirm`].
     pub fn confirm_leadership(&mut self) -> raft::Round {
-        self.strong.confirm_leadership()
+        self.strong.raft_mut().confirm()
     }
 
     /// Whether a checkpoint is in progress. Once a shutdown is overdue, one that waits for the log does not count.
@@ -489,7 +489,7 @@ impl Node {
     /// Returns the last committed entry that is applied to the tables. Returns `None` unless the tables match the log
     /// and its initial import (the founding) is complete.
     pub fn raft_applied(&self) -> Option<raft::Position> {
-        self.strong.has_all_keys().then(|| self.strong.applied())
+        self.strong.log().has_all_keys().then(|| self.strong.log().committed())
     }
 
     /// Returns the number of bytes that the slowest peer has not acknowledged.
@@ -502,8 +502,8 @@ impl Node {
     /// database 1, and relayed operations.
     #[must_use]
     pub fn under_way(&self) -> (usize, usize) {
-        let (strong, quorum, relays) =
-            (self.strong.load(), self.quorum.load(), self.peers.relays.load());
+        let strong = (self.strong.sessions.busy(), self.strong.sessions.size());
+        let (quorum, relays) = (self.quorum.load(), self.peers.relays.load());
         let levels = self.levels.as_ref().map_or((0, 0), |levels| levels.load());
         (strong.0 + quorum.0 + relays.0 + levels.0, strong.1 + quorum.1 + relays.1 + levels.1)
     }
@@ -570,7 +570,7 @@ impl Node {
     pub fn feeder_task(&self) -> Option<FeederTask> {
         let following = self.tables.following();
         let work = self.standby.work(following).filter(|_| self.is_in_first_shard())?;
-        let term = self.raft().leads().filter(|_| self.strong.is_serving())?.0;
+        let term = self.raft().leads().filter(|_| self.strong.log().is_serving())?.0;
         Some(FeederTask { term, epoch: following.epoch(), work })
     }
 

@@ -4,11 +4,13 @@
 use super::{
     session::{Attempt, Batch, Class, Outcome, Session},
     sessions::Sessions,
+    spread::Replication,
 };
 use crate::{
     message::{BlockProgress, Message},
     post::Post,
     replication::raft_log::RaftLog,
+    request_id::RequestId,
 };
 use base::{
     probe::{Hook, Mutant, planted, reached},
@@ -37,14 +39,32 @@ pub struct Routed<'a> {
 
 /// To the leader of this shard.
 impl Sessions {
-    /// Forwards a client's first batch. `is_behind` asks for the replies in a message as well as in the log.
-    pub(crate) fn forward(
+    /// Asks for a read index, or forwards the batch to the leader.
+    #[inline]
+    pub(crate) fn ask_leader(
         &mut self,
         client: LinkId,
-        is_behind: bool,
-        log: &RaftLog,
+        class: Class,
+        log: &mut RaftLog,
         post: &mut Post,
     ) {
+        let session = self.open(client);
+        // A follower that is behind can't wait for its own log to deliver the replies.
+        let is_behind = !log.has_all_keys()
+            || log.raft.leader_commit() > log.raft.commit()
+            || log.is_held_by_disk();
+        // A search waits anyway if it can, because its cursor must be at this node.
+        let waits = class == Class::Search && log.has_all_keys() && !log.is_held_by_disk();
+        if session.may_read_at_follower() && (waits || !is_behind) && !session.is_fenced {
+            session.attempt = Attempt::Asked(log.raft.ask());
+            return;
+        }
+        let is_behind = is_behind || log.is_disk_stuck_for(log.timing.silence);
+        self.forward(client, is_behind, log, post);
+    }
+
+    /// Forwards a client's first batch. `is_behind` asks for the replies in a message as well as in the log.
+    fn forward(&mut self, client: LinkId, is_behind: bool, log: &RaftLog, post: &mut Post) {
         let number = self.last_number + 1;
         let (Some(session), Some(leader)) = (self.get_mut(client), log.raft.leader()) else {
             return;
@@ -138,9 +158,10 @@ impl Sessions {
         self.block(client);
     }
 
-    /// Returns the client whose unanswered batch was forwarded with this number.
-    pub(crate) fn forwarded_as(&self, number: u64) -> Option<LinkId> {
-        self.sent.get(&number).copied()
+    /// Returns the client whose unanswered batch this node has forwarded under this id.
+    pub fn client_of(&self, id: RequestId, log: &RaftLog) -> Option<LinkId> {
+        let is_own = id == RequestId::of_follower(log.me, log.incarnation, id.number);
+        self.sent.get(&id.number).copied().filter(|_| is_own)
     }
 
     /// Puts blocked commands back under the request deadline once their leader is gone, and tells the leader about
@@ -196,8 +217,32 @@ impl Sessions {
         true
     }
 
+    /// Returns the next client whose routed attempt has started, or who is to be unblocked.
+    #[inline]
+    pub fn poll_routed(&mut self) -> Option<LinkId> {
+        self.routed.pop_front()
+    }
+
+    #[inline]
+    pub fn has_routed(&self) -> bool {
+        !self.routed.is_empty()
+    }
+
+    /// Returns the slot of a client's last request, which is a batch of its own.
+    pub fn last_slot(&self, client: LinkId, slots: u32) -> Option<Slot> {
+        let route = self.get(client)?.batches.back()?.requests.route(0, slots);
+        if let Route::Slot(slot) = route { Some(slot) } else { None }
+    }
+
+    /// Records that another shard has run a write of this client.
+    pub fn on_routed_write(&mut self, client: LinkId, spread: Replication) {
+        if let Some(session) = self.get_mut(client) {
+            session.spread = Some(session.spread.unwrap_or(spread).least(spread));
+        }
+    }
+
     /// Returns the client's batch if the router has its attempt.
-    pub(crate) fn routed_batch(&self, client: LinkId, now: Instant) -> Option<Routed<'_>> {
+    pub fn routed(&self, client: LinkId, now: Instant) -> Option<Routed<'_>> {
         let session =
             self.get(client).filter(|session| matches!(session.attempt, Attempt::Routed))?;
         let batch = session.batches.front()?;
@@ -209,13 +254,14 @@ impl Sessions {
         })
     }
 
-    /// Ends a routed attempt. With `keeps`, the next attempt goes to the router too.
-    pub(crate) fn on_routed_replies(
+    /// Ends a routed attempt with at least one reply, for a prefix of the requests. With `keeps`, the next attempt goes
+    /// to the router too.
+    pub fn on_routed_replies(
         &mut self,
+        now: Instant,
         client: LinkId,
         replies: Replies,
         keeps: bool,
-        now: Instant,
     ) {
         let Some(session) = self.get_mut(client) else { return };
         session.replies = replies;
@@ -225,7 +271,7 @@ impl Sessions {
     }
 
     /// Records that a routed command is blocked with the state `saved` or, if that is `None`, no longer blocked.
-    pub(crate) fn on_routed_block(&mut self, client: LinkId, saved: Option<&[u8]>, now: Instant) {
+    pub fn on_routed_block(&mut self, now: Instant, client: LinkId, saved: Option<&[u8]>) {
         if saved.zip(self.get_mut(client)).is_some_and(|(saved, of)| of.save_block_state(saved)) {
             self.block(client);
         } else {

@@ -12,8 +12,6 @@ pub(crate) struct LeasedReads {
     in_flight: InFlight,
     scanned: Index,
     term: Term,
-    /// The number of requests that were answered under a lease.
-    pub(crate) answered: u64,
 }
 
 impl LeasedReads {
@@ -30,7 +28,7 @@ impl LeasedReads {
             return None;
         }
         if self.term != term || self.scanned > last.index {
-            *self = Self { term, answered: self.answered, ..Self::default() };
+            *self = Self { term, ..Self::default() };
         }
         self.scanned = self.scanned.max(applied);
         while let Some(entry) = raft.entry(self.scanned.next()) {

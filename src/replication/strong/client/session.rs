@@ -177,7 +177,7 @@ pub enum Outcome {
 pub struct Moment(u64);
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Session {
+pub struct Session {
     /// A batch is boxed because it is large, and moves between this queue and `spare` for each request.
     pub(crate) batches: VecDeque<Box<Batch>>,
     pub(crate) attempt: Attempt,
@@ -198,7 +198,7 @@ pub(crate) struct Session {
     /// Set if the first batch has stopped at an index that is behind: how many had stopped being behind by then.
     index_endings: Option<u64>,
     /// The weakest replication guarantee among this client's writes at other shards.
-    pub(crate) spread: Option<Replication>,
+    pub spread: Option<Replication>,
     /// Whether the first batch has timed out waiting for a majority, and may be answered from this node's local data.
     pub(crate) has_waited: bool,
     /// Whether the first batch, of [`Class::Export`] or [`Class::Keys`], has received the leader's confirmation.
@@ -215,7 +215,7 @@ pub(crate) struct Session {
     pub(super) wants_error: bool,
     /// Whether the client has closed its side of the connection, so that none of its commands may block.
     has_left: bool,
-    /// See [`crate::Engine::abandon`].
+    /// See [`crate::Sessions::abandon`].
     pub(crate) is_abandoned: bool,
     /// Whether the session is in the list of those that can start an attempt.
     pub(super) is_queued: bool,
@@ -223,10 +223,10 @@ pub(crate) struct Session {
     pub(super) is_running: bool,
     /// When the last attempt succeeded, or the client last held up the session. Deadlines count from this time at the
     /// earliest.
-    pub(crate) progress_at: Instant,
+    pub progress_at: Instant,
     /// Size of the session's requests in bytes.
     pub(crate) size: usize,
-    pub(crate) moment: Moment,
+    pub moment: Moment,
     /// When the session last read a follower's tables, and their version at that time.
     pub(crate) last_read: Option<(Moment, Version)>,
     spare: Option<Box<Batch>>,
@@ -496,9 +496,15 @@ impl Session {
         true
     }
 
+    /// Whether one of the requests may block on a key, or depends on another shard.
+    pub fn may_wait_long(&self) -> bool {
+        (matches!(self.attempt, Attempt::Routed) && !planted(Mutant::HoldsInvalidation))
+            || self.batches.iter().any(|batch| batch.blocks())
+    }
+
     /// Whether all of the session's replies since `since`, and all future ones, certainly reflect the locally committed
     /// change with version `change`.
-    pub(crate) fn shows(&self, since: Moment, change: Version) -> bool {
+    pub fn shows(&self, since: Moment, change: Version) -> bool {
         let has_no_reply =
             matches!(self.attempt, Attempt::Waiting | Attempt::Asked(_)) && self.replies.is_empty();
         let has_read = self.last_read.is_some_and(|(at, saw)| at == since && change <= saw);

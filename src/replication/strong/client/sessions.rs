@@ -6,9 +6,11 @@ use super::{
     session::{Attempt, Batch, Outcome, Session},
     submission::Submission,
 };
+use crate::replication::raft_log::RaftLog;
 use base::deadlines::Deadlines;
 use base::time::{Earliest, Instant, Millis};
 use data::{
+    crossings::Crossings,
     store::strong::Tables,
     tx::{Excerpt, Replies},
 };
@@ -16,7 +18,7 @@ use net::LinkId;
 use raft::Term;
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Sessions {
+pub struct Sessions {
     /// All sessions, indexed by client.
     all: Vec<Option<Box<Session>>>,
     /// The sessions that can start an attempt, in the order in which they became ready.
@@ -40,13 +42,13 @@ pub(crate) struct Sessions {
     /// The term and number of each forwarded blocking command whose reply is not wanted any more.
     pub(crate) abandoned: Vec<(Term, u64)>,
     /// The excerpts of the replies that were dropped in this turn.
-    pub(crate) dropped: Vec<Excerpt>,
+    pub dropped: Vec<Excerpt>,
     /// Bytes of the requests of all sessions that [count](Session::counts).
     size: usize,
     /// Like `size`, with those of the sessions that don't count.
     total_size: usize,
 
-    pub(crate) deadlines: Deadlines,
+    pub deadlines: Deadlines,
     /// The shortest time after which a request can be overdue.
     timeout: Millis,
     /// No request is overdue before this time.
@@ -74,8 +76,9 @@ impl Sessions {
         self.check_at.get_or_insert(now + self.timeout);
     }
 
+    /// Adds a request to its client's queue.
     #[inline(always)]
-    pub(crate) fn submit(&mut self, now: Instant, client: LinkId, request: &Submission<'_>) {
+    pub fn submit(&mut self, now: Instant, client: LinkId, request: &Submission<'_>) {
         self.watch_deadlines(now);
         let session = self.open(client);
         let added = session.push(now, request);
@@ -85,6 +88,36 @@ impl Sessions {
         if !is_queued {
             self.update(client);
         }
+    }
+
+    /// Like [`Sessions::submit`], for a [`data::tx::UserRequest`].
+    #[cold]
+    pub fn submit_user_request(&mut self, now: Instant, client: LinkId, request: &Submission<'_>) {
+        self.submit(now, client, request);
+        if let Some(batch) = self.open_batches(client).last() {
+            batch.requests.count_last_as_write();
+        }
+    }
+
+    /// Notes that the request which was just submitted may write, but probably only reads.
+    pub fn expect_last_to_read(&mut self, client: LinkId) {
+        if let Some(batch) = self.open(client).batches.back_mut() {
+            batch.likely_reads += 1;
+        }
+    }
+
+    /// Records that a client has given up its requests. From now on its writes fail instead of being started or
+    /// retried.
+    pub fn abandon(&mut self, client: LinkId) {
+        if let Some(session) = self.get_mut(client) {
+            session.is_abandoned = true;
+        }
+    }
+
+    /// Returns a client's unanswered batches of requests, oldest first.
+    pub fn open_batches(&mut self, client: LinkId) -> impl Iterator<Item = &mut Batch> {
+        let session = self.get_mut(client);
+        session.into_iter().flat_map(|session| &mut session.batches).map(Box::as_mut)
     }
 
     /// Removes the session of a closed connection. Its attempt in progress may still take effect.
@@ -115,14 +148,31 @@ impl Sessions {
     }
 
     #[inline]
-    pub(crate) fn get(&self, client: LinkId) -> Option<&Session> {
+    pub fn get(&self, client: LinkId) -> Option<&Session> {
         self.all.get(client.index())?.as_deref()
     }
 
-    /// Returns the blocking commands that have started.
-    pub(crate) fn blocking_batches(&self) -> impl Iterator<Item = &Batch> {
+    /// Adds the commands that are still blocked on several slots to the cross-slot requests in `found`.
+    pub fn add_crossings(&self, slots: u32, found: &mut Crossings) {
         let blocking = self.all.iter().flatten().filter(|session| session.block.is_some());
-        blocking.filter_map(|session| session.batches.front().map(Box::as_ref))
+        for batch in blocking.filter_map(|session| session.batches.front()) {
+            batch.requests.judge(batch.first, slots, found);
+        }
+    }
+
+    /// Whether the client is blocked on a key.
+    pub fn is_blocked(&self, client: LinkId) -> bool {
+        self.get(client).is_some_and(|session| session.is_blocked)
+    }
+
+    /// Whether the client's blocking command was told to end, and has no reply yet.
+    pub fn is_unblocking(&self, client: LinkId) -> bool {
+        self.get(client).and_then(|it| it.block.as_ref()).is_some_and(|block| block.is_expired)
+    }
+
+    /// Whether a client is reading a snapshot with SNAPSHOT.
+    pub fn is_exporting(&self, client: LinkId) -> bool {
+        self.get(client).is_some_and(|session| session.export.is_some())
     }
 
     /// Returns a session. [`Sessions::update`] must be called after a change to its attempt.
@@ -161,14 +211,15 @@ impl Sessions {
         self.all[client.index()].get_or_insert_default()
     }
 
+    /// Returns the number of clients that are blocked on a key.
     #[inline]
-    pub(crate) fn blocked_count(&self) -> usize {
+    pub fn blocked_count(&self) -> usize {
         self.blocked.len()
     }
 
     /// Returns the number of keys that clients are blocked on, and how many of those keys would unblock a client by
     /// being deleted.
-    pub(crate) fn blocking_keys(&self) -> (usize, usize) {
+    pub fn blocking_keys(&self) -> (usize, usize) {
         let mut all = Vec::new();
         let batches = self.blocked.keys().filter_map(|client| self.get(*client)?.batches.front());
         for Batch { requests, first, .. } in batches.map(Box::as_ref) {
@@ -241,7 +292,8 @@ impl Sessions {
         self.all.iter().flatten().filter(|session| session.export.is_some()).count()
     }
 
-    pub(crate) fn miscounted(&self) -> usize {
+    /// Returns the error in the accounting of request bytes, which should be 0.
+    pub fn miscounted(&self) -> usize {
         self.size.abs_diff(
             self.all
                 .iter()
@@ -252,13 +304,14 @@ impl Sessions {
         )
     }
 
+    /// Returns the bytes of the requests that wait for something other than their client.
     #[inline]
-    pub(crate) const fn size(&self) -> usize {
+    pub const fn size(&self) -> usize {
         self.size
     }
 
     /// Returns the bytes of the requests whose clients are blocked, or must read their replies first.
-    pub(crate) const fn stalled_size(&self) -> usize {
+    pub const fn stalled_size(&self) -> usize {
         self.total_size - self.size
     }
 
@@ -270,8 +323,13 @@ impl Sessions {
 
     /// Returns the number of sessions whose requests wait for something other than their client.
     #[inline]
-    pub(crate) fn busy(&self) -> usize {
+    pub fn busy(&self) -> usize {
         self.queued.len() + self.running.len() + self.finished.len()
+    }
+
+    /// Returns the number of clients that are waiting for a leader.
+    pub fn waiting_for_leader(&self, log: &RaftLog) -> usize {
+        if log.is_serving() { 0 } else { self.queued.len() }
     }
 
     pub(crate) fn queued(&self) -> impl ExactSizeIterator<Item = LinkId> {
@@ -345,7 +403,7 @@ impl Sessions {
     }
 
     /// Whether a write that has arrived up to `until` is unanswered, unless its client is blocked or does not read.
-    pub(crate) fn has_writes_until(&self, until: Instant) -> bool {
+    pub fn has_writes_until(&self, until: Instant) -> bool {
         let busy = self.queued.iter().chain(&self.running).chain(&self.finished);
         let sessions = busy.filter_map(|client| self.get(*client)).filter(|of| of.counts());
         sessions.flat_map(|session| &session.batches).any(|batch| {
@@ -353,9 +411,10 @@ impl Sessions {
         })
     }
 
-    /// Returns the next finished attempt. [`Sessions::on_delivered`] must be called next.
+    /// Returns the next batch whose attempt has finished, with its client, replies and outcome.
+    /// [`Sessions::on_delivered`] must be called next.
     #[inline]
-    pub(crate) fn poll_finished(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
+    pub fn poll_finished(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
         let is_finished = |client: &LinkId| {
             self.get(*client).is_some_and(|session| matches!(session.attempt, Attempt::Over(_)))
         };
@@ -369,7 +428,9 @@ impl Sessions {
         Some((client, session.batches.front()?, &session.replies, outcome))
     }
 
-    pub(crate) fn on_delivered(&mut self, now: Instant, client: LinkId, is_paused: bool) {
+    /// Records that the replies were delivered. `is_paused` means that the client must read its output before it gets
+    /// more.
+    pub fn on_delivered(&mut self, now: Instant, client: LinkId, is_paused: bool) {
         let Some(session) = self.get_mut(client) else { return };
         let (Attempt::Over(outcome), Some(batch)) = (&session.attempt, session.batches.front())
         else {
@@ -398,7 +459,7 @@ impl Sessions {
 
     /// Resumes a paused client that has read enough of its output.
     #[inline]
-    pub(crate) fn resume(&mut self, client: LinkId) {
+    pub fn resume(&mut self, client: LinkId) {
         if self.get(client).is_some_and(|session| session.is_paused) {
             self.set_paused(client, false);
             self.wants_turn = true;
@@ -420,3 +481,6 @@ impl Sessions {
         self.update(client);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,9 +2,9 @@
 //!
 //! | module | methods for |
 //! |---|---|
-//! | `state` | startup, the end of a turn, the disk, and status |
-//! | `requests` | clients, running batches, and the memory for both |
-//! | `messages` | other members, and other shards |
+//! | `state` | startup, the parts, and the order of a turn |
+//! | `requests` | starting attempts, and the memory that requests hold |
+//! | `messages` | other members |
 
 pub(crate) mod messages;
 mod requests;

@@ -3,6 +3,7 @@
 //! | module | what it owns |
 //! |---|---|
 //! | `state` | the `Leader`, which holds the other parts |
+//! | `runner`, `writer`, `shard_view` | nothing: they borrow it, for batches, other changes, and other shards |
 //! | `job`, `inbox` | a batch of requests from any client; the batches of other nodes that wait to be run |
 //! | `reply_path` | how the replies to a batch get back to its client |
 //! | `blocked` | the commands that are blocked on a key |
@@ -21,6 +22,11 @@ pub(crate) mod job;
 mod moves;
 pub(crate) mod origins;
 pub(crate) mod reply_path;
+pub(crate) mod runner;
+pub(crate) mod shard_view;
 pub(crate) mod slow_commands;
 pub(crate) mod state;
+#[cfg(test)]
+mod tests;
 mod throttle;
+pub(crate) mod writer;

@@ -61,6 +61,11 @@ impl Leader {
         }
     }
 
+    /// Returns the term of this leader, if it still leads and has all keys.
+    pub(crate) fn serving_term(&self, log: &RaftLog) -> Option<Term> {
+        log.raft.leads().filter(|term| *term == self.term && log.has_all_keys())
+    }
+
     /// Accepts a batch from a follower once (L6), however often that sends it. Returns false if the bytes are not valid
     /// requests, or the inbox is full.
     pub(crate) fn on_forwarded(

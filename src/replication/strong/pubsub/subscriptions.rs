@@ -169,7 +169,7 @@ impl Subscriptions {
     }
 
     /// Whether a standby follows any member.
-    pub(crate) fn has_standby(&self) -> bool {
+    pub fn has_standby(&self) -> bool {
         self.others.values().chain([&self.own]).any(|member| member.has_standby)
     }
 

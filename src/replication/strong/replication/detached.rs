@@ -26,7 +26,7 @@ impl Run {
 
 /// What the replay has found out about a damaged log.
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Detached {
+pub struct Detached {
     pub(crate) runs: Vec<Run>,
     /// The last of these entries that is known to be committed.
     pub(crate) commit: Position,
@@ -72,7 +72,7 @@ impl Detached {
     }
 
     /// Records that frames are missing here, which may have had the last entries.
-    pub(crate) const fn on_gap(&mut self) {
+    pub const fn on_gap(&mut self) {
         (self.newest, self.end, self.has_gap) = (None, None, true);
     }
 

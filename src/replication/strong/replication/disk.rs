@@ -24,16 +24,16 @@ use raft::{Fitness, Payload, Position, Record, Snapshot};
 const WRITE_SIZE_MAX: u64 = 16 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Disk {
+pub struct Disk {
     /// The version of the backup in the tables, as long as the cluster has not adopted that backup.
     backup: Option<Version>,
     /// Whether the cluster has adopted the backup, but that is not logged yet.
     is_adoption_unlogged: bool,
     /// Reassembles the large changes of the checkpoint while a single node starts.
     joiner: Joiner,
-    pub(crate) detached: Detached,
+    pub detached: Detached,
     /// Whether databases 1 and 2 are strong according to the log.
-    pub(crate) were_all_strong: bool,
+    pub were_all_strong: bool,
     /// Whether Raft records were handed to the disk and are not durable yet.
     is_writing: bool,
     /// Writes that are due by this time go to the disk. It is the time of the last turn, or `Instant::FAR` at shutdown.
@@ -54,7 +54,7 @@ struct Checkpoint {
 impl Disk {
     /// Replays one part of the checkpoint or the log. Gaps occur only after a repair. A member of a larger cluster then
     /// applies the log before the first gap, and notes which entries follow. A single node applies all that it can.
-    pub(crate) fn recover(&mut self, part: &[u8], log: &mut RaftLog, tables: &mut Tables) {
+    pub fn recover(&mut self, part: &[u8], log: &mut RaftLog, tables: &mut Tables) {
         let is_alone = log.raft.configuration().members.len() == 1;
         let part = Part::decode(part);
         if let Some(time_ms) = part.as_ref().and_then(Part::time_ms) {
@@ -100,8 +100,8 @@ impl Disk {
         }
     }
 
-    /// Adopts the backup in this directory, if any, as the cluster's data.
-    pub(crate) fn adopt_backup(&mut self, log: &mut RaftLog, tables: &Tables) {
+    /// Adopts the backup in this directory, if any, as the cluster's data. Called when the cluster is bootstrapped.
+    pub fn adopt_backup(&mut self, log: &mut RaftLog, tables: &Tables) {
         self.is_adoption_unlogged |= self.backup.is_some();
         self.restore_backup(log, tables);
     }
@@ -128,9 +128,10 @@ impl Disk {
 /// Log writes.
 impl Disk {
     #[inline]
-    pub(crate) fn has_unwritten(&self, log: &RaftLog, all_are_strong: bool) -> bool {
-        let is_due =
-            || log.raft.has_unwritten(self.writes_due) || self.were_all_strong != all_are_strong;
+    pub(crate) fn has_unwritten(&self, log: &RaftLog) -> bool {
+        let is_due = || {
+            log.raft.has_unwritten(self.writes_due) || self.were_all_strong != log.all_are_strong
+        };
         // Before the engine has started, only state that must not be lost is written.
         (log.is_started() && is_due())
             || self.is_adoption_unlogged
@@ -145,7 +146,7 @@ impl Disk {
     }
 
     /// Appends the record that says whether the numbers 1 and 2 name strong databases, if that has changed.
-    pub(crate) fn write_numbering(&mut self, all_are_strong: bool, out: &mut Vec<u8>) {
+    pub fn write_numbering(&mut self, all_are_strong: bool, out: &mut Vec<u8>) {
         if std::mem::replace(&mut self.were_all_strong, all_are_strong) != all_are_strong {
             Entry::encode_strong(out, |out| Part::encode_numbers(all_are_strong, out));
         }
@@ -173,7 +174,13 @@ impl Disk {
         must_sync || (has_shard_state && !planted(Mutant::LayoutNotSynced))
     }
 
-    pub(crate) fn on_written(&mut self, now: Instant, log: &mut RaftLog, rng: &mut Rng) {
+    /// Makes every new commit index due for writing at once. Called when this node is stopping.
+    pub const fn write_all(&mut self) {
+        self.writes_due = Instant::FAR;
+    }
+
+    /// Handles the completion of all writes that were handed to the disk.
+    pub fn on_written(&mut self, now: Instant, log: &mut RaftLog, rng: &mut Rng) {
         if std::mem::take(&mut self.is_writing) {
             log.raft.on_written(now, rng);
         }
@@ -184,7 +191,8 @@ impl Disk {
 impl Disk {
     /// Whether a checkpoint may start. It must not while a snapshot is being received, since the old files are then
     /// this node's only complete data. Nor must it replace detached entries, which may be the only copies (L21).
-    pub(crate) fn may_begin_checkpoint(&self, log: &RaftLog) -> bool {
+    #[inline]
+    pub fn may_begin_checkpoint(&self, log: &RaftLog) -> bool {
         match log.content {
             Content::Loaded(_) => log.raft.durable() == log.raft.last().index,
             Content::Loading { .. } | Content::Missing => false,
@@ -199,8 +207,8 @@ impl Disk {
     }
 
     /// Starts a checkpoint. It contains the committed state and the entries after it, because some of those are only in
-    /// the segments that it replaces.
-    pub(crate) fn begin_checkpoint(&mut self, log: &mut RaftLog, tables: &mut Tables) {
+    /// the segments that it replaces. The log must start a new segment at the same time.
+    pub fn begin_checkpoint(&mut self, log: &mut RaftLog, tables: &mut Tables) {
         let mut records = VecDeque::from([Record::Promise(log.raft.promise())]);
         let snapshot = if let Content::Loaded(head) = &log.content {
             SnapshotWriter::new(head.clone(), log.slices_of(tables.begin_snapshot(), tables))
@@ -241,12 +249,7 @@ impl Disk {
     }
 
     /// Ends the checkpoint. If it is saved, a snapshot that was received takes effect.
-    pub(crate) fn end_checkpoint(
-        &mut self,
-        log: &mut RaftLog,
-        tables: &mut Tables,
-        is_saved: bool,
-    ) {
+    pub fn end_checkpoint(&mut self, log: &mut RaftLog, tables: &mut Tables, is_saved: bool) {
         let Some(mut checkpoint) = self.checkpoint.take() else { return };
         checkpoint.snapshot.abandon(tables);
         if !is_saved {

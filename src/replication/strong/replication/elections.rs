@@ -13,8 +13,7 @@ use raft::{Body, Campaign, Term, Vote};
 const SILENCES_UNTIL_STUCK: u64 = 4;
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Elections {
-    /// Number of elections that this node has started, not counting pre-votes.
+pub struct Elections {
     count: Count,
     /// The term of the last election that this node has started.
     stood_in: Term,
@@ -90,12 +89,15 @@ impl Elections {
         self.leaderless_since = None;
     }
 
-    pub(crate) fn are_stuck(&self, log: &RaftLog) -> bool {
+    /// Whether elections have been failing for a long time. That can happen although a majority of the adopted
+    /// configuration votes, because Raft uses a joint configuration as soon as it is in a log.
+    pub fn are_stuck(&self, log: &RaftLog) -> bool {
         let timeout = Millis(SILENCES_UNTIL_STUCK * log.timing.silence.0);
         self.leaderless_since.is_some_and(|since| since + timeout <= log.now)
     }
 
-    pub(crate) const fn count(&self) -> u64 {
+    /// Returns the number of elections that this node has started, not counting pre-votes.
+    pub const fn count(&self) -> u64 {
         self.count.get()
     }
 }

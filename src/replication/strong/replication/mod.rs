@@ -2,7 +2,9 @@
 //!
 //! | module | what it owns |
 //! |---|---|
+//! | `replicator` | the `Replicator`, which holds the other parts, and the links to the other members |
 //! | `raft_log` | Raft, the next entry of a leader, and whether the tables match the log |
+//! | `status` | how far this member and its followers have got |
 //! | `applied` | which entries are applied to the tables, and a leader's undo information |
 //! | `detached` | the entries on disk that damage has cut off from the log |
 //! | `disk` | the replay at startup, log writes and checkpoints |
@@ -19,7 +21,9 @@ pub(crate) mod elections;
 pub(crate) mod log_reader;
 pub(crate) mod merge;
 pub(crate) mod raft_log;
+pub(crate) mod replicator;
 pub(crate) mod snapshots;
+pub(crate) mod status;
 pub(crate) mod term_starts;
 
 pub use applied::changes_between;

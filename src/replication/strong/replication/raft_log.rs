@@ -52,11 +52,11 @@ pub(crate) const PROPAGATION_GRACE: Millis = Millis(10_000);
 pub const TIME_AHEAD_MAX_MS: u64 = 10 * 60 * 1000;
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct RaftLog {
-    pub(crate) raft: Raft,
+pub struct RaftLog {
+    pub raft: Raft,
     pub(crate) me: NodeId,
     /// This node's incarnation, or 0 until it takes part in Raft.
-    pub(crate) incarnation: u64,
+    pub incarnation: u64,
     pub(crate) limits: Limits,
     pub(crate) allowance: Allowance,
     pub(crate) timing: Timing,
@@ -66,7 +66,9 @@ pub(crate) struct RaftLog {
     pub(crate) wall_ms: u64,
     pub(super) applied: Applied,
     pub(crate) content: Content,
-    pub(crate) digests: Digests,
+    pub digests: Digests,
+    /// Whether databases 1 and 2 are strong databases too.
+    pub all_are_strong: bool,
 
     /// On a leader, the changes and notes of the next entry. Empty between turns.
     pub(crate) entry: Vec<u8>,
@@ -121,6 +123,7 @@ impl RaftLog {
             applied: Applied::default(),
             content: Content::Whole,
             digests: Digests::default(),
+            all_are_strong: false,
             entry: Vec::new(),
             has_flush: false,
             awaiting: Votes::default(),
@@ -135,27 +138,32 @@ impl RaftLog {
         }
     }
 
-    pub(crate) const fn is_started(&self) -> bool {
+    #[inline]
+    pub const fn is_started(&self) -> bool {
         self.incarnation > 0
     }
 
     /// Whether the tables match the log.
-    pub(crate) const fn is_whole(&self) -> bool {
+    #[inline]
+    pub const fn is_whole(&self) -> bool {
         matches!(self.content, Content::Whole)
     }
 
     /// Whether the tables match the log, and include all keys of the initial import.
-    pub(crate) const fn has_all_keys(&self) -> bool {
+    #[inline]
+    pub const fn has_all_keys(&self) -> bool {
         self.is_whole() && self.import().is_done()
     }
 
     /// Returns the committed progress of the initial import.
-    pub(crate) const fn import(&self) -> Import {
+    #[inline]
+    pub const fn import(&self) -> Import {
         self.applied.import
     }
 
     /// Returns the last committed entry that has been applied to the tables.
-    pub(crate) const fn committed(&self) -> Position {
+    #[inline]
+    pub const fn committed(&self) -> Position {
         self.applied.committed()
     }
 
@@ -166,13 +174,24 @@ impl RaftLog {
 
     /// Whether the log says that a standby is registered.
     #[inline]
-    pub(crate) const fn has_standby(&self) -> bool {
+    pub const fn has_standby(&self) -> bool {
         self.applied.has_standby
     }
 
     /// Returns the version up to which all changes are committed.
-    pub(crate) const fn committed_version(&self) -> Version {
+    pub const fn committed_version(&self) -> Version {
         self.applied.committed_version()
+    }
+
+    /// Whether the users in the tables are committed, as those of a snapshot that is being loaded are.
+    pub fn has_committed_users(&self, tables: &Tables) -> bool {
+        tables.users().changed <= self.committed_version() || !self.is_whole()
+    }
+
+    /// Whether the last change of the libraries in a leader's tables is committed.
+    pub fn has_committed_libraries(&self, tables: &Tables) -> bool {
+        tables.libraries().changed() <= self.committed_version()
+            || planted(Mutant::SendsUncommittedLibraries)
     }
 
     /// Returns the version above which the leader of `term` assigns its versions.
@@ -181,13 +200,13 @@ impl RaftLog {
     }
 
     /// Returns the number of committed changes that are not in a checkpoint yet.
-    pub(crate) const fn unsaved(&self) -> u64 {
+    pub const fn unsaved(&self) -> u64 {
         self.applied.unsaved
     }
 
     /// Whether there is a leader ready to serve, so that a new request is likely to succeed.
     #[inline]
-    pub(crate) fn is_serving(&self) -> bool {
+    pub fn is_serving(&self) -> bool {
         self.raft.is_serving() && (self.raft.leads().is_none() || self.import().is_done())
     }
 
@@ -266,6 +285,26 @@ impl RaftLog {
             );
             self.discard_tables();
         }
+    }
+
+    /// Sets the members whose protocol has [`crate::FOLLOWER_LEASES`].
+    pub const fn set_leasing_members(&mut self, members: Votes) {
+        if self.timing.has_follower_leases {
+            self.raft.set_lease_partners(members);
+        }
+    }
+
+    /// Sets the memory that the log may use. Returns whether that releases requests which were held up.
+    pub(crate) fn set_allowance(&mut self, allowance: Allowance) -> bool {
+        let before = std::mem::replace(&mut self.allowance, allowance);
+        self.raft.set_kept(
+            self.limits.entries_kept.min(allowance.kept),
+            self.limits.entries_kept_for_snapshot.min(allowance.kept_for_snapshot),
+        );
+        (before.holds_writes && !allowance.holds_writes)
+            || (before.holds_attempts && !allowance.holds_attempts)
+            || (self.unsettled_size() > before.unsettled
+                && self.unsettled_size() <= allowance.unsettled)
     }
 
     /// Declares the tables unusable. This node can't lead until it has loaded a snapshot.
@@ -349,6 +388,12 @@ impl RaftLog {
         SnapshotWriter::new(head, self.slices_of(id, tables))
     }
 
+    /// Starts a snapshot of the keys as the entries from [`crate::Feeds::poll_for_replicas`] have left them.
+    pub fn begin_committed_snapshot(&mut self, tables: &mut Tables) -> SnapshotId {
+        debug_assert!(self.entry.is_empty(), "changes outside an entry can't be redone");
+        self.with_committed(tables, Tables::begin_visible_snapshot)
+    }
+
     /// Starts a snapshot of the committed keys in `slots`. Also returns the shard state, which such a snapshot does not
     /// contain.
     pub(crate) fn begin_snapshot_of(
@@ -374,7 +419,7 @@ impl RaftLog {
 impl RaftLog {
     /// Whether this node leads, and is not too far ahead of the commit index or its disk.
     #[inline]
-    pub(crate) fn takes_writes(&self) -> bool {
+    pub fn takes_writes(&self) -> bool {
         self.raft.leads().is_some() && self.is_serving() && self.has_room()
     }
 
@@ -468,7 +513,7 @@ impl RaftLog {
     }
 
     /// Proposes the changes collected so far as one Raft entry.
-    pub(crate) fn propose(&mut self, tables: &Tables) {
+    pub fn propose(&mut self, tables: &Tables) {
         if self.entry.is_empty() {
             return;
         }

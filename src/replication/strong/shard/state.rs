@@ -15,6 +15,7 @@ use base::{
     probe::{Mutant, planted},
     record::Version,
     shards::{ShardId, ShardState},
+    time::Instant,
 };
 use data::{store::strong::Tables, tx::Headroom};
 use raft::{TERMS_SKIPPED, Term};
@@ -27,43 +28,45 @@ use std::{
 type Logged = (Version, Arc<ShardState>);
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Shard {
+pub struct Shard {
     /// The last shard state that is known to be committed. Only this one may be sent to other nodes (S2).
     committed: Option<Logged>,
     pub(crate) logged_replies: LoggedReplies,
-    pub(crate) backlog: Backlog,
+    /// The Pub/Sub messages that the nodes of other shards may still need.
+    pub backlog: Backlog,
     /// The error for writes that add data, if this node has no room for more keys.
-    pub(crate) shortage: Option<&'static str>,
+    pub shortage: Option<&'static str>,
 
     /// The shards to whose leader this node has a link.
     pub(crate) reachable: BTreeSet<ShardId>,
     /// The unsent messages of outgoing slot moves. They outlast a term, whose end abandons a move with one of them.
-    pub(crate) transfers: VecDeque<(ShardId, Transfer)>,
+    pub transfers: VecDeque<(ShardId, Transfer)>,
     /// The number of this node's last attempt to move slots.
     pub(crate) last_attempt: u64,
 
     /// Whether this node serves no slot in any database, as of the last turn.
-    pub(crate) is_held: bool,
+    pub is_held: bool,
     /// Whether the shard state was unverified in the last turn.
     was_unverified: bool,
     /// See [`Rollback::Forgotten`].
-    pub(crate) is_forgotten: bool,
+    pub is_forgotten: bool,
     /// Whether this node found, when it last led, that the shard has taken over slots of which its log has no record.
-    pub(crate) has_orphans: bool,
+    pub has_orphans: bool,
     /// The term before the last disaster recovery start, if no member had lost more than unsynced writes.
     pub(crate) synced_in: Option<Term>,
 }
 
 impl Shard {
+    /// Returns the newest shard state that is known to be committed.
     #[inline]
-    pub(crate) fn committed_shard_state(&self) -> Option<&Arc<ShardState>> {
+    pub fn committed_state(&self) -> Option<&Arc<ShardState>> {
         self.committed.as_ref().map(|(_, shard_state)| shard_state)
     }
 
     /// Whether the committed state is that of one shard among several.
     #[inline]
-    pub(crate) fn is_one_of_several(&self) -> bool {
-        self.committed_shard_state().is_some_and(|shard_state| shard_state.is_sharded())
+    pub fn is_one_of_several(&self) -> bool {
+        self.committed_state().is_some_and(|shard_state| shard_state.is_sharded())
     }
 
     /// Returns the error for writes that add data. Besides the headroom, this leader's own disk counts for requests
@@ -77,7 +80,7 @@ impl Shard {
         if planted(if is_relayed { Mutant::HostsWhenFull } else { Mutant::LeadsWhenFull }) {
             return None;
         }
-        let own = self.shortage.filter(|_| is_relayed || self.committed_shard_state().is_some());
+        let own = self.shortage.filter(|_| is_relayed || self.committed_state().is_some());
         own.or_else(|| headroom?.shortage)
     }
 
@@ -90,6 +93,12 @@ impl Shard {
         } else {
             (self.has_orphans && leads).then_some(Rollback::Orphans)
         }
+    }
+
+    /// Restarts the retention times of what is kept for other shards, because some node has been busy until now.
+    pub const fn postpone_retention(&mut self, now: Instant) {
+        self.logged_replies.postpone(now);
+        self.backlog.postpone(now);
     }
 
     /// Whether the last shard state in the log may have been rolled back.

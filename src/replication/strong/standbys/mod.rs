@@ -17,7 +17,7 @@ use base::time::{Instant, Millis};
 use log::Chunk;
 use net::LinkId;
 use raft::{Entry, Index};
-use tail::{LogPosition, Tail};
+use tail::{Gap, LogPosition, NextEntry, Tail};
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub struct StandbyLimits {
@@ -30,8 +30,8 @@ pub struct StandbyLimits {
 }
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Standbys {
-    pub(crate) limits: StandbyLimits,
+pub struct Standbys {
+    pub limits: StandbyLimits,
     /// The tail whose turn it is to use the disk comes first.
     tails: VecDeque<(LinkId, Tail)>,
     /// The connection for which the disk is reading.
@@ -43,25 +43,37 @@ pub(crate) struct Standbys {
 }
 
 impl Standbys {
+    /// Whether a standby is registered or reads here. The limits must then be set in each turn.
     #[inline]
-    pub(crate) fn is_empty(&self) -> bool {
-        self.tails.is_empty()
+    pub fn are_served(&self, log: &RaftLog) -> bool {
+        log.has_standby() || !self.tails.is_empty()
     }
 
-    pub(crate) fn open(&mut self, link: LinkId, from: LogPosition, log: &RaftLog) {
+    /// Starts reading the entries after `from`. This node must have all entries that were committed when it was asked.
+    pub fn open(&mut self, link: LinkId, from: LogPosition, log: &RaftLog) {
         self.retain(|other| other != link);
         self.tails.push_back((link, Tail::new(from, log)));
     }
 
-    pub(crate) fn retain(&mut self, is_open: impl Fn(LinkId) -> bool) {
+    /// Ends the reading for the connections that `is_open` rejects.
+    pub fn retain(&mut self, is_open: impl Fn(LinkId) -> bool) {
         self.tails.retain(|(link, _)| is_open(*link));
     }
 
-    pub(crate) fn tail(&self, link: LinkId) -> Option<&Tail> {
-        self.tails.iter().find(|(own, _)| *own == link).map(|(_, tail)| tail)
+    /// Whether [`Standbys::poll`] has something to do.
+    pub fn is_ready(&self, link: LinkId, log: &RaftLog) -> bool {
+        self.tails.iter().any(|(own, tail)| *own == link && tail.is_ready(log))
     }
 
-    pub(crate) fn tail_mut(&mut self, link: LinkId) -> Option<&mut Tail> {
+    /// Returns the changes of the next committed entry and the position after it, unless that must be waited for.
+    ///
+    /// # Errors
+    /// If this node will never have that entry.
+    pub fn poll(&mut self, link: LinkId, log: &RaftLog) -> Result<Option<NextEntry>, Gap> {
+        self.tail_mut(link).ok_or(Gap::Dropped)?.poll(log)
+    }
+
+    fn tail_mut(&mut self, link: LinkId) -> Option<&mut Tail> {
         self.tails.iter_mut().find(|(own, _)| *own == link).map(|(_, tail)| tail)
     }
 

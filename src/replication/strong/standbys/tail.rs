@@ -29,6 +29,13 @@ pub struct LogPosition {
     pub time_ms: u64,
 }
 
+impl LogPosition {
+    /// Returns the position after the last committed entry.
+    pub fn committed(log: &RaftLog) -> Self {
+        Self { entry: log.committed(), time_ms: log.committed_time_ms().unwrap_or(0) }
+    }
+}
+
 /// Why a member can't continue after a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Gap {

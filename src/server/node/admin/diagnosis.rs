@@ -66,7 +66,7 @@ pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
         // Only database 1 is refused, and possibly at all nodes.
         Kind::CatchUpBlocked => false,
         Kind::IndexBuilding => node.trails_in_indexes(),
-        Kind::ShardBehind => node.strong.is_forgotten(),
+        Kind::ShardBehind => node.strong.shard.is_forgotten,
         // A fenced cluster serves reads, and its successor and the operator must reach it.
         Kind::Fenced | Kind::ShardDown => false,
         kind => kind.is_critical() && kind != Kind::MemoryFull,
@@ -81,7 +81,7 @@ pub(crate) fn problems_to_log(
     node: &Node,
     now: Now,
 ) -> impl Iterator<Item = (Kind, String)> + use<> {
-    let leader = leader_problem(node, now).filter(|_| node.strong.import().is_done());
+    let leader = leader_problem(node, now).filter(|_| node.strong.log().import().is_done());
     shortages(node, now)
         .chain(leader.map(|text| (Kind::NoLeader, text)))
         .chain(busy_problem(node, now))
@@ -121,7 +121,7 @@ fn lease_problem(node: &Node) -> Option<(Kind, String)> {
     let text = "this node can't keep its lease, so its reads ask the leader; give all nodes a follower-lease of at \
                 least five times the round trip plus the time of a disk sync";
     let has_lapsed =
-        node.raft().follower_lease_unsteady_for() >= TOLERATED && node.strong.is_serving();
+        node.raft().follower_lease_unsteady_for() >= TOLERATED && node.strong.log().is_serving();
     has_lapsed.then(|| (Kind::LeaseLapses, text.to_owned()))
 }
 
@@ -158,7 +158,7 @@ fn acl_file_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
 /// the copies in a directory.
 fn archive_problem(node: &Node) -> Option<(Kind, String)> {
     let archive = node.monitoring.stats.load.measured?.archive?;
-    if node.cluster.identity().is_some() || !node.votes() || !node.strong.import().is_done() {
+    if node.cluster.identity().is_some() || !node.votes() || !node.strong.log().import().is_done() {
         return archive.problem();
     }
     let text = "there is no usable archive, because this cluster has no identity until all its members have been \
@@ -170,7 +170,8 @@ fn archive_problem(node: &Node) -> Option<(Kind, String)> {
 fn foreign_archive_problem(node: &Node) -> Option<(Kind, String)> {
     let archived = node.monitoring.stats.load.measured?.archived_cluster?;
     // A node that is catching up may not have the record or the shard state yet.
-    let own = node.cluster.identity().filter(|_| node.votes() && node.strong.import().is_done())?;
+    let own =
+        node.cluster.identity().filter(|_| node.votes() && node.strong.log().import().is_done())?;
     Some((Kind::ArchiveForeign, lineage::problem(own, archived, node.databases())?))
 }
 
@@ -206,7 +207,7 @@ fn setting_problem(node: &Node) -> Option<(Kind, String)> {
                     default; remove the flag, or run quorate strong-databases all";
         return node.numbering.overrides_flag().then(|| (Kind::DatabasesDiffer, text.to_owned()));
     }
-    let own = node.strong.all_are_strong();
+    let own = node.strong.log().all_are_strong;
     let others = names_of(node, |peer| {
         peer.links.is_live() && !peer.is_undecided && peer.all_are_strong != own
     });
@@ -225,7 +226,8 @@ fn refusal_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
 }
 
 fn digest_problem(node: &Node) -> Option<(Kind, String)> {
-    let (differed, checked) = (node.strong.digests().differed, node.strong.digests().checked);
+    let (differed, checked) =
+        (node.strong.log().digests.differed, node.strong.log().digests.checked);
     let text = || {
         format!(
             "keys of this node differ from the leader's, in {differed} of {checked} comparisons since its \
@@ -353,7 +355,7 @@ fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
 /// before their deadline is not a problem. A node that has never had a leader is not ready from its start. A
 /// missing majority is reported as a different problem.
 fn leader_problem(node: &Node, now: Now) -> Option<String> {
-    let (leader, is_founded) = (node.raft().leader(), node.strong.import().is_done());
+    let (leader, is_founded) = (node.raft().leader(), node.strong.log().import().is_done());
     let cannot_commit =
         leader.and_then(|id| node.peers.get(id)).is_some_and(|peer| peer.health.cannot_commit());
     let is_late = node.monitoring.is_leader_overdue(now.mono, &node.setup.timing)
@@ -412,7 +414,7 @@ fn busy_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
 /// Describes the client whose request a busy leader runs. Only the client's own node knows its address.
 fn client_of_busy(node: &Node, frame: &Busy) -> Option<String> {
     let Some(request) = frame.request else { return Some(frame.task?.client?.to_string()) };
-    if let Some(link) = node.strong.client_of(request) {
+    if let Some(link) = node.strong.sessions.client_of(request, node.strong.log()) {
         return Some(node.clients.table.get(link)?.client_info.addr().to_string());
     }
     let member = request.follower().and_then(|id| node.configuration().get(id));

@@ -168,7 +168,7 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     line(text, format_args!("pubsub_clients:{}", node.clients.listeners.subscribers.len()));
     line(text, format_args!("tracking_clients:{}", node.clients.listeners.trackers.len()));
     line(text, format_args!("maxclients:{}", node.monitoring.observer.settings.clients_max));
-    let (all, until_deleted) = node.strong.blocking_keys();
+    let (all, until_deleted) = node.strong.sessions.blocking_keys();
     line(text, format_args!("total_blocking_keys:{all}"));
     line(text, format_args!("total_blocking_keys_on_nokey:{until_deleted}"));
     let indexes = node.tables().indexes();
@@ -199,7 +199,7 @@ fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
     line(text, format_args!("mem_counted_for_evict:{counted}"));
     line(text, format_args!("data_limit:{}", settings.data_limit()));
     line(text, format_args!("process_limit:{}", settings.process_limit));
-    line(text, format_args!("mem_replication_backlog:{}", node.strong.entries_size()));
+    line(text, format_args!("mem_replication_backlog:{}", node.strong.log().entries_size()));
     line(text, format_args!("mem_undo:{}", databases.strong.overhead()));
     if let Some(resident) = node.monitoring.stats.load.resident() {
         line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(counted)));
@@ -218,13 +218,13 @@ fn snapshot(node: &Node, text: &mut String) {
     let checkpoint = &node.checkpoint;
     let (changes, is_saving, (saved_ms, saves), has_failed) = match &node.dumps {
         Some(dumps) => {
-            let changes = dumps.changes(node.strong.committed_version());
+            let changes = dumps.changes(node.strong.log().committed_version());
             (changes, dumps.writes().snapshot, dumps.last_save(), dumps.failure().is_some())
         }
         None => {
             let last = (checkpoint.completed_at_ms(), checkpoint.completed());
             let is_saving = checkpoint.activity() != Activity::Idle;
-            (node.strong.unsaved(), is_saving, last, checkpoint.has_no_room)
+            (node.strong.log().unsaved(), is_saving, last, checkpoint.has_no_room)
         }
     };
     line(text, format_args!("rdb_changes_since_last_save:{changes}"));
@@ -285,7 +285,7 @@ fn stats(node: &Node, _: Asker<'_>, text: &mut String) {
     let observer = &node.monitoring.observer;
     let strong = &node.strong;
     let removal = &node.gc.sweeper;
-    let expired = strong.expired().keys + removal.removed().expired;
+    let expired = strong.expired.keys + removal.removed().expired;
     line(text, format_args!("total_connections_received:{}", stats.connections));
     line(text, format_args!("total_commands_processed:{}", observer.calls()));
     stats.traffic.write(text);
@@ -297,7 +297,7 @@ fn stats(node: &Node, _: Asker<'_>, text: &mut String) {
     );
     line(text, format_args!("evicted_clients:{}", stats.evicted_clients));
     line(text, format_args!("expired_keys:{}", expired.saturating_sub(stats.expired_before.keys)));
-    let fields = strong.expired().fields.saturating_sub(stats.expired_before.fields);
+    let fields = strong.expired.fields.saturating_sub(stats.expired_before.fields);
     line(text, format_args!("expired_subkeys:{fields}"));
     for (reason, count) in observer.acl_log.counts() {
         line(text, format_args!("acl_access_denied_{reason}:{count}"));
@@ -305,7 +305,7 @@ fn stats(node: &Node, _: Asker<'_>, text: &mut String) {
     line(text, format_args!("evicted_keys:{}", node.capacity.eviction.evicted));
     let names = ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"];
     for (name, topic) in names.into_iter().zip(Topic::ALL) {
-        line(text, format_args!("{name}:{}", strong.subscriptions().own().of(topic).len()));
+        line(text, format_args!("{name}:{}", strong.feeds.subscriptions.own().of(topic).len()));
     }
     let (keys, items, prefixes) = node.clients.listeners.trackers.counts();
     line(text, format_args!("tracking_total_keys:{keys}"));
@@ -503,38 +503,39 @@ fn strong(node: &Node, _: Asker<'_>, text: &mut String) {
         line(text, format_args!("{name}:{value}"));
     }
     line(text, format_args!("cross_slot_requests:{}", cross_slot_requests(node)));
-    let floor = node.strong.import().floor(node.raft().term());
+    let floor = node.strong.log().import().floor(node.raft().term());
     line(text, format_args!("highest_version:{:032x}", floor.max(node.tables.version()).to_bits()));
-    line(text, format_args!("highest_ballot:{}", node.strong.ballot()));
+    line(text, format_args!("highest_ballot:{}", node.strong.log().ballot()));
     line(text, format_args!("operations:{operations}"));
     line(text, format_args!("operations_bytes:{size}"));
-    line(text, format_args!("operations_parked:{}", node.strong.waiting_for_leader()));
+    let parked = node.strong.sessions.waiting_for_leader(node.strong.log());
+    line(text, format_args!("operations_parked:{parked}"));
 }
 
 /// Writes the fields about the Raft log: the leader, the term and this node's progress.
 fn log(node: &Node, text: &mut String) {
     let strong = &node.strong;
     let members = &node.members;
-    let which = numbering::name(strong.all_are_strong());
+    let which = numbering::name(strong.log().all_are_strong);
     line(text, format_args!("strong_databases:{which}"));
     if let Some(shard_state) = node.tables.sharded() {
         line(text, format_args!("shard_id:{}", shard_state.me));
     }
     // If all databases are strong, these two levels have no database number, so the Keyspace section omits them.
-    for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong()) {
+    for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.log().all_are_strong) {
         line(text, format_args!("keys_{}:{}", db.name(), node.databases().live(db)));
     }
     line(text, format_args!("leader:{}", leader(node).map_or("", |id| members.name(id))));
     line(text, format_args!("term:{}", strong.raft().term().0));
     line(text, format_args!("commit_index:{}", strong.raft().leader_commit().0));
-    line(text, format_args!("applied_index:{}", strong.applied().index.0));
+    line(text, format_args!("applied_index:{}", strong.log().committed().index.0));
     line(text, format_args!("read_lease:{}", read_lease(node)));
-    line(text, format_args!("leased_reads:{}", strong.leased_reads()));
+    line(text, format_args!("leased_reads:{}", strong.follower_reads.answered_under_lease));
     line(text, format_args!("election_embargo_ms:{}", strong.raft().embargo().0));
 }
 
 fn keyspace(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
-    for db in numbered(node.databases(), node.strong.all_are_strong()) {
+    for db in numbered(node.databases(), node.strong.log().all_are_strong) {
         database(db, now, text);
     }
 }

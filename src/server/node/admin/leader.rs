@@ -20,7 +20,7 @@ pub(super) fn slots_vacant(node: &Node) -> u32 {
 }
 
 fn own_slots(node: &Node) -> u32 {
-    let shard_state = node.strong.committed_shard_state();
+    let shard_state = node.strong.shard.committed_state();
     shard_state.map_or(node.setup.slots, |shard_state| {
         shard_state.holding.owners.slots_of(shard_state.me).len()
     })

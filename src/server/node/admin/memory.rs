@@ -106,7 +106,7 @@ pub(crate) fn account(node: &Node) -> Account {
         resident: node.monitoring.stats.load.resident(),
         startup_and_peak: measured.startup_bytes.zip(measured.peak_bytes),
         usage: node.capacity.usage.size(),
-        peers: streams + node.strong.entries_size(),
+        peers: streams + node.strong.log().entries_size(),
         peer_most: owed.max().unwrap_or(0),
         buffers: node.clients.census(&node.strong).buffered as u64,
         clients: node.clients.census(&node.strong).open as u64,

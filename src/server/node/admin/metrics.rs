@@ -144,8 +144,8 @@ fn request_metrics(node: &Node, out: &mut Metrics) {
 fn cluster_metrics(node: &Node, out: &mut Metrics) {
     out.begin("members", "Nodes of the cluster.").is(node.members.len());
     out.begin("voters", "Voting nodes in reach.").is(node.peers.tally(node.cluster.votes()).0);
-    let (raft, applied) = (node.strong.raft(), node.strong.applied());
-    let elections = node.strong.elections();
+    let (raft, applied) = (node.strong.raft(), node.strong.log().committed());
+    let elections = node.strong.replicator.elections.count();
     let leads = |id| (node.members.name(id), u8::from(raft.leader() == Some(id)));
     out.begin("leader", "Whether this node knows the member to lead.")
         .by("member", node.members.ids().map(leads));
@@ -157,8 +157,8 @@ fn cluster_metrics(node: &Node, out: &mut Metrics) {
         .is(slots_led(node, node.members.me()));
     out.begin("slots_without_leader", "The same if it knows no leader.").is(slots_vacant(node));
     out.begin("elections_total", "Elections that it has begun.").is(elections);
-    out.begin("shard_id", "The number of this node's shard.")
-        .is(node.strong.committed_shard_state().map_or(0, |shard_state| shard_state.me.0));
+    let shard = node.strong.shard.committed_state().map_or(0, |shard_state| shard_state.me.0);
+    out.begin("shard_id", "The number of this node's shard.").is(shard);
     shard_figures(node).into_iter().for_each(|(name, help, value)| out.begin(name, help).is(value));
     out.begin("cross_slot_requests_total", "Requests that a second shard would refuse.")
         .is(cross_slot_requests(node));
@@ -209,7 +209,7 @@ fn storage_metrics(node: &Node, out: &mut Metrics) {
     out.begin("keys", "Keys with a value.")
         .by("level", Db::ALL.map(|db| (db.name(), databases.visible(db))));
     out.begin("database_keys", "The same by the number of their database.");
-    for db in numbered(databases, node.strong.all_are_strong()) {
+    for db in numbered(databases, node.strong.log().all_are_strong) {
         out.sample("", &[("db", &db.number.to_string()), ("level", db.level.name())], db.keys);
     }
     out.begin("tombstones", "Deleted keys that are remembered.")

@@ -78,22 +78,22 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
         term: node.strong.raft().term().0,
         log: page::Log {
             committed: node.strong.raft().leader_commit().0,
-            applied: node.strong.applied().index.0,
+            applied: node.strong.log().committed().index.0,
         },
-        strong_databases: numbering::name(node.strong.all_are_strong()),
+        strong_databases: numbering::name(node.strong.log().all_are_strong),
         standing: node.standing().name(),
-        has_standby: node.strong.standby_state().0,
+        has_standby: node.strong.feeds.subscriptions.has_standby(),
         following: databases.strong.following().source().map(str::to_owned),
         following_age_ms: databases.strong.following().age_ms(now.wall_ms),
         slots: page::Slots { all: node.setup.slots, without_leader: slots_vacant(node) },
-        highest_ballot: node.strong.ballot(),
+        highest_ballot: node.strong.log().ballot(),
         databases: levels(node, now).into(),
         clients: node.clients.census(&node.strong).open,
         requests: page::Requests {
             per_second: own_rate(node),
             in_progress: node.under_way().0,
             bytes: node.under_way().1,
-            waiting_for_leader: node.strong.waiting_for_leader(),
+            waiting_for_leader: node.strong.sessions.waiting_for_leader(node.strong.log()),
         },
         memory: page::Memory {
             data_bytes: capacity::counted(databases),
@@ -136,7 +136,8 @@ fn status(node: &Node, now: Now, problems: &[Problem]) -> Status {
 fn levels(node: &Node, now: Now) -> [page::Level; Db::COUNT] {
     let (databases, load) = (node.databases(), &node.monitoring.stats.load);
     Db::ALL.map(|db| {
-        let own = numbered(databases, node.strong.all_are_strong()).filter(|one| one.level == db);
+        let own =
+            numbered(databases, node.strong.log().all_are_strong).filter(|one| one.level == db);
         let own = own.map(|one| page::Database { number: one.number, keys: one.keys });
         page::Level {
             number: db.number(),
@@ -195,7 +196,7 @@ fn members(node: &Node, now: Now) -> Vec<MemberHealth> {
         up: true,
         leads: node.strong.raft().leads().is_some(),
         slots_led: slots_led(node, me),
-        lag_entries: Some(node.strong.unapplied()),
+        lag_entries: Some(node.strong.log().unapplied()),
         peer: None,
     };
     members.insert(node.members.ids().filter(|id| *id < me).count(), own);

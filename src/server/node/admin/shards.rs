@@ -12,7 +12,7 @@ pub(super) fn shard_report(node: &Node, now: Now) -> Option<Report<'_>> {
 
 /// Returns the problems of shards. A missing leader in this node's own shard is reported as a different problem.
 pub(super) fn shard_problems(node: &Node, now: Now) -> Vec<(Kind, String)> {
-    if node.strong.is_forgotten() {
+    if node.strong.shard.is_forgotten {
         return vec![(Kind::ShardBehind, Rollback::OF_THIS_CLUSTER.to_owned())];
     }
     shard_report(node, now).map(|report| report.problems(false)).unwrap_or_default()
@@ -22,7 +22,7 @@ pub(super) fn shard_problems(node: &Node, now: Now) -> Vec<(Kind, String)> {
 pub(super) fn shard_figures(node: &Node) -> [(&'static str, &'static str, u64); 5] {
     let alone = ShardState::new(ShardId::FIRST, 0, TargetAssignment::first(0, node.setup.slots));
     let ShardState { me, holding, assignment, .. } =
-        node.strong.committed_shard_state().map_or(&alone, |shard_state| &**shard_state);
+        node.strong.shard.committed_state().map_or(&alone, |shard_state| &**shard_state);
     let (own, share) = (holding.owners.slots_of(*me), assignment.targets.slots_of(*me));
     let count = assignment.shards.len() - assignment.those(Phase::Joining).count();
     [
@@ -40,5 +40,5 @@ pub(super) fn shard_figures(node: &Node) -> [(&'static str, &'static str, u64); 
 
 /// Returns the number of cross-slot requests, not counting blocking commands that are still blocked.
 pub(super) const fn cross_slot_requests(node: &Node) -> u64 {
-    node.monitoring.stats.cross_slot.found.count() + node.strong.lua().crossings.count()
+    node.monitoring.stats.cross_slot.found.count() + node.strong.lua.crossings.count()
 }

@@ -81,7 +81,7 @@ fn copies(node: &Node, now: Now) -> Vec<String> {
     }
     let here = node.clients.replicas.listed(&node.clients.table).filter(|(it, _)| it.wants_log());
     let here = Vec::from_iter(here.map(|(replica, client)| replica.address(client).0)).join(", ");
-    match node.strong.standby_state() {
+    match (node.strong.feeds.subscriptions.has_standby(), node.strong.log().has_standby()) {
         _ if !here.is_empty() => lines.push(format!("standby    reads the log here, from {here}")),
         (true, _) => lines.push("standby    reads the log at another member".to_owned()),
         (false, true) if !following.is_on() => {
@@ -145,7 +145,8 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     if let Some(lease) = lease(node) {
         line(format_args!("lease      {lease}"));
     }
-    let (commit, applied) = (node.strong.raft().leader_commit().0, node.strong.applied().index.0);
+    let (commit, applied) =
+        (node.strong.raft().leader_commit().0, node.strong.log().committed().index.0);
     let rest =
         if leader == Some(me) { "" } else { "; only the leader knows how far the others are" };
     line(format_args!("log        {commit} entries committed, {applied} applied here{rest}"));
@@ -155,7 +156,7 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     }
     line(format_args!(
         "requests   {requests} in progress with {size} bytes, {} waiting for a leader",
-        node.strong.waiting_for_leader()
+        node.strong.sessions.waiting_for_leader(node.strong.log())
     ));
     for member in members.ids() {
         let what = describe_member(node, now, member);

@@ -203,7 +203,7 @@ impl ClientPause {
         if self.current.is_some_and(|(_, end)| end <= now) {
             self.end(table);
         }
-        let is_due = |owed: &mut OwedConfirmation| !strong.has_writes_until(owed.since);
+        let is_due = |owed: &mut OwedConfirmation| !strong.sessions.has_writes_until(owed.since);
         for OwedConfirmation { to, id, .. } in Vec::from_iter(self.owed.extract_if(.., is_due)) {
             if to == members.me() {
                 self.on_confirmed(to, id);

@@ -225,7 +225,7 @@ impl Clients {
     ) -> String {
         let state = |at| match at {
             _ if monitors.is_monitor(at) => list::State::Monitor,
-            _ if strong.is_blocked(at) || self.waits.has(at) => list::State::Blocked,
+            _ if strong.sessions.is_blocked(at) || self.waits.has(at) => list::State::Blocked,
             _ if self.client_pause.holds(at) => list::State::Blocked,
             _ => list::State::Usual,
         };
@@ -300,7 +300,7 @@ impl Clients {
         let Self { table, waits, .. } = self;
         ClientCounts {
             open: table.count(),
-            blocked: waits.len() + strong.blocked_clients() + self.client_pause.held(),
+            blocked: waits.len() + strong.sessions.blocked_count() + self.client_pause.held(),
             buffered: table.buffered(),
         }
     }

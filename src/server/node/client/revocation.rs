@@ -38,7 +38,7 @@ impl Clients {
 pub(super) fn check_open_requests(link: LinkId, strong: &mut Engine, table: &mut Connections) {
     let Some(client) = table.get(link) else { return };
     let (mut is_held, mut is_revoked) = (table.is_backed_up(link), false);
-    for batch in strong.open_batches(link) {
+    for batch in strong.sessions.open_batches(link) {
         is_held |= batch.blocks();
         let is_allowed = client.connection.renew_permission(&mut batch.requests, batch.first);
         is_revoked |= (is_held || batch.reads_all_keys()) && !is_allowed;

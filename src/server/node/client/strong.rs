@@ -52,7 +52,9 @@ pub(crate) fn deliver(
     refusal: impl FnOnce() -> Refusal,
     continuation: &mut Option<Continuation>,
 ) -> bool {
-    let Some((link, batch, replies, outcome)) = strong.poll_finished() else { return false };
+    let Some((link, batch, replies, outcome)) = strong.sessions.poll_finished() else {
+        return false;
+    };
     let failures = match outcome {
         Outcome::Answered => None,
         Outcome::Failed { end, is_in_doubt } => Some(failures(&refusal(), batch, end, is_in_doubt)),
@@ -65,7 +67,7 @@ pub(crate) fn deliver(
             link,
             answer.unwrap_or_else(|| Answer::Error(IN_DOUBT.into())),
         ));
-        strong.handle_delivered(now.mono, link, false);
+        strong.sessions.on_delivered(now.mono, link, false);
         return true;
     } else if batch.after == After::FlushAll && !is_error(batch, replies, 0) {
         flush = batch.places.front().map(|place| (link, place.ticket));
@@ -92,13 +94,13 @@ pub(crate) fn deliver(
     if let Some(since) = since.filter(|at| !monitoring.observer.delays.is_prompt(now.mono, *at)) {
         let needs = replies.timing.holdups.map_or(Needs::Majority, Needs::OtherShard);
         let (called, writes) = (batch.requests.called(batch.first), batch.needs_leader());
-        let answered_at = strong.progress_at(link);
+        let answered_at = strong.sessions.get(link).map_or(Instant::ZERO, |it| it.progress_at);
         let waited = Waited { since, answered_at, executed, writes, needs };
         monitoring
             .observer
             .on_waited(now, called, waited, || table.get(link).map(Client::for_slow_log));
     }
-    strong.handle_delivered(now.mono, link, is_backed_up);
+    strong.sessions.on_delivered(now.mono, link, is_backed_up);
     if is_backed_up {
         revocation::check_open_requests(link, strong, table);
     }

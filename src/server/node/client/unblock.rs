@@ -5,7 +5,7 @@ use crate::{
     LinkId,
     connections::{Connections, state::Caller},
 };
-use strong::Engine;
+use strong::Sessions;
 
 /// CLIENT UNBLOCK requests in progress: the caller, and the link of the blocked client. Each counts among its
 /// connection's open requests.
@@ -19,8 +19,8 @@ impl Unblocks {
 
     /// Replies to the requests whose target client has been unblocked.
     #[inline]
-    pub(crate) fn run(&mut self, strong: &Engine, table: &mut Connections) {
-        for (caller, _) in self.0.extract_if(.., |(_, waiting)| !strong.is_unblocking(*waiting)) {
+    pub(crate) fn run(&mut self, sessions: &Sessions, table: &mut Connections) {
+        for (caller, _) in self.0.extract_if(.., |(_, waiting)| !sessions.is_unblocking(*waiting)) {
             table.reply(caller, |reply| reply.integer(1));
         }
     }

@@ -136,8 +136,8 @@ impl LocalWait {
         } else if wrote.majority {
             LocalCondition::Perhaps
         } else {
-            strong.acknowledged().map_or_else(
-                || LocalCondition::Asked(strong.ask_read_index()),
+            strong.log().acknowledged().map_or_else(
+                || LocalCondition::Asked(strong.raft_mut().ask()),
                 LocalCondition::Entry,
             )
         };
@@ -149,9 +149,9 @@ impl LocalWait {
     fn advance(&mut self, strong: &Engine, group_commit: &mut GroupCommit, syncs: bool) {
         if let LocalCondition::Asked(question) = self.holds {
             let answered = (strong.raft().readable() >= question).then(|| strong.raft().commit());
-            match answered.or_else(|| strong.acknowledged()) {
+            match answered.or_else(|| strong.log().acknowledged()) {
                 Some(entry) => self.holds = LocalCondition::Entry(entry),
-                None if !strong.is_serving() => self.holds = LocalCondition::Perhaps,
+                None if !strong.log().is_serving() => self.holds = LocalCondition::Perhaps,
                 None => {}
             }
         }
@@ -292,18 +292,18 @@ impl Waits {
         replica: &Replica,
         strong: &mut Engine,
     ) {
-        let abroad =
-            strong.routed_replication(caller.0).filter(|_| !planted(Mutant::WaitIgnoresRelayed));
+        let spread = strong.sessions.get(caller.0).and_then(|session| session.spread);
+        let abroad = spread.filter(|_| !planted(Mutant::WaitIgnoresRelayed));
         let local = local.map(|needed| match abroad {
             Some(_) => LocalWait { needed, holds: LocalCondition::Perhaps },
             None => LocalWait::new(needed, wrote, members, strong),
         });
         if replicas >= members.quorum() as u64 {
-            strong.await_all_followers();
+            strong.raft_mut().await_all();
         }
 
         let until = timeout.map(|timeout| now + timeout);
-        let (entry, stream_ends) = (strong.acknowledged(), stream_ends(replica));
+        let (entry, stream_ends) = (strong.log().acknowledged(), stream_ends(replica));
         self.open.push(Waiting {
             caller,
             local,

@@ -71,7 +71,7 @@ pub(super) fn is_allowed(
     called: &'static Spec,
     args: Args<'_>,
 ) -> bool {
-    !node.strong.lua().disabled.has(called)
+    !node.strong.lua.disabled.has(called)
         && user.is_none_or(|user| user.check(called, args, db).is_ok())
 }
 

@@ -264,7 +264,7 @@ impl Call<'_> {
         counted_as: Option<&'static Spec>,
         function: impl FnOnce(&mut Self, Reply<'_, '_>) -> Outcome<'a>,
     ) -> u64 {
-        let start = || Stopwatch::start(self.node.strong.hooks().clock);
+        let start = || Stopwatch::start(self.node.strong.hooks.clock);
         let mut watch = self.watch.take().unwrap_or_else(start);
         self.running = Running::new(style, counted_as);
         let mut written = std::mem::take(&mut self.node.clients.reply_buffer);

@@ -193,8 +193,8 @@ pub(super) fn unblock<'a>(
     };
     let (id, node) = (number(args, 2)? as u64, &mut *call.node);
     let named = node.clients.table.iter().find(|(_, client)| client.connection.id() == id);
-    let is_blocked =
-        |link: &LinkId| node.strong.is_blocked(*link) && !node.strong.is_unblocking(*link);
+    let sessions = &node.strong.sessions;
+    let is_blocked = |link: &LinkId| sessions.is_blocked(*link) && !sessions.is_unblocking(*link);
     let Some(blocked) = named.map(|(link, _)| link).filter(is_blocked) else {
         reply.integer(0);
         return Ok(());

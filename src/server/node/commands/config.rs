@@ -151,11 +151,11 @@ pub(super) fn reset_stat<'a>(
 ) -> Outcome<'a> {
     let node = &mut *call.node;
     node.monitoring.observer.reset();
-    let mut expired = node.strong.expired();
+    let mut expired = node.strong.expired;
     expired.keys += node.gc.sweeper.removed().expired;
     node.monitoring.stats.reset(expired);
     node.monitoring.stats.cross_slot = CrossSlot::new(call.now.mono, node.setup.slots);
-    node.strong.lua_mut().crossings = Crossings::new();
+    node.strong.lua.crossings = Crossings::new();
     node.capacity.eviction.evicted = 0;
     ok(reply)
 }

@@ -23,7 +23,7 @@ impl Server for Call<'_> {
     }
 
     fn execute(&mut self, args: Args<'_>, style: Style) -> bool {
-        match self.node.strong.lua().disabled.find(args) {
+        match self.node.strong.lua.disabled.find(args) {
             Ok(called)
                 if self.node.clients.client_pause.is_on()
                     && pause::hold(self, Request { called, args, style }) =>
@@ -133,7 +133,7 @@ fn run_server_command(call: &mut Call<'_>, request: Request<'_>, row: Row) -> bo
         connection.pause_until_answered();
         return false;
     }
-    let is_lua_busy = call.node.strong.lua().is_busy();
+    let is_lua_busy = call.node.strong.lua.is_busy();
     if row.is(table::USES_LUA) && call.node.clients.accounts.scripts.defer(call.link, is_lua_busy) {
         call.connection().defer();
         return false;

@@ -74,8 +74,8 @@ pub(super) fn track_keys(call: &mut Call<'_>, Request { called, args, .. }: Requ
             Spec::of(args).ok().filter(|called| called.is("readonly") && !called.runs_script());
         for (key, _) in read.map(|called| called.keys_of(args)).unwrap_or_default() {
             if user.is_none_or(|user| user.sees(db, key)) {
-                let moment = call.node.strong.moment(call.link);
-                clients.listeners.trackers.track(call.link, key, Some(moment));
+                let moment = call.node.strong.sessions.get(call.link).map(|it| it.moment);
+                clients.listeners.trackers.track(call.link, key, Some(moment.unwrap_or_default()));
             }
         }
     }

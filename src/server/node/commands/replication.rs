@@ -159,7 +159,7 @@ pub(super) fn replconf<'a>(
 }
 
 fn request_offset<'a>(call: &mut Call<'_>) -> Outcome<'a> {
-    if call.node.strong.is_sharded() && !call.connection().speaks_cluster() {
+    if call.node.strong.shard.is_one_of_several() && !call.connection().speaks_cluster() {
         return Err(Fixed(HAS_SHARDS));
     } else if call.node.clients.replicas.backlog().is_none() {
         return Err(Fixed(NO_STREAM));
@@ -218,7 +218,7 @@ fn describe_shard<'a>(call: &Call<'_>, reply: Reply<'_, '_>) -> Outcome<'a> {
 
 /// Fails unless this node can serve a standby.
 fn log_id<'a>(node: &Node) -> Result<LogId, CommandError<'a>> {
-    let serves = node.peers.service == Service::Full && node.strong.is_whole();
+    let serves = node.peers.service == Service::Full && node.strong.log().is_whole();
     let identity = node.cluster_identity().filter(|_| serves).ok_or(Fixed(NOT_SERVING))?;
     Ok(LogId(identity, node.shard_state().map_or(ShardId::FIRST, |state| state.me)))
 }
@@ -256,9 +256,12 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
         return Err(Fixed("ERR SYNC and PSYNC are invalid with pending output"));
     } else if handshake.is_filtered && !handshake.takes_mark {
         return Err(Fixed("ERR Filtered replica requires EOF capability"));
-    } else if strong.is_sharded() && !speaks_cluster && !matches!(request, Request::Standby(_)) {
+    } else if strong.shard.is_one_of_several()
+        && !speaks_cluster
+        && !matches!(request, Request::Standby(_))
+    {
         return Err(Fixed(HAS_SHARDS));
-    } else if !strong.is_whole() {
+    } else if !strong.log().is_whole() {
         return Err(Fixed(INCOMPLETE));
     } else if tables.following().standing() == Standing::Copying {
         return Err(Fixed(NO_COPY));

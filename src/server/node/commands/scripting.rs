@@ -68,7 +68,7 @@ pub(super) fn load<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
             reply,
         );
     }
-    match call.node.strong.lua_mut().compile(text) {
+    match call.node.strong.lua.compile(text) {
         Ok(hash) if !call.node.catalog_writer(call.now).can_load(&hash, text) => {
             reply.error(NO_DISK);
         }
@@ -172,7 +172,7 @@ pub(super) fn scripts_of_transaction(call: &mut Call<'_>, queued: &Stored) -> Ve
 
 /// Compiles a script, and caches it if there is room. `by_load` is whether it comes from SCRIPT LOAD.
 fn compile(call: &mut Call<'_>, text: &[u8], by_load: bool) -> Result<Hash, String> {
-    let hash = call.node.strong.lua_mut().compile(text)?;
+    let hash = call.node.strong.lua.compile(text)?;
     call.node.catalog_writer(call.now).keep_script(hash, text, by_load);
     Ok(hash)
 }

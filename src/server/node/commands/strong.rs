@@ -75,7 +75,7 @@ pub(super) fn submit_run<'a>(
         return 0;
     }
     let (user, db) = (connection.limited_user(), connection.db_number());
-    let is_limited = user.is_some() || call.node.strong.lua().disabled != CommandSet::EMPTY;
+    let is_limited = user.is_some() || call.node.strong.lua.disabled != CommandSet::EMPTY;
     let mut run = ArrayVec::<_, PREFETCH_MAX>::new();
     let (mut taken, mut last_size, mut may_write) = (0, 0, false);
     while let Some(&(args, size)) = requests.peek()
@@ -122,7 +122,7 @@ pub(super) fn submit_run<'a>(
         run.iter().for_each(|&(called, args)| call.fail(Request { called, args, style }, &error));
         return taken;
     }
-    call.node.strong.submit(call.now.mono, call.link, &submission);
+    call.node.strong.sessions.submit(call.now.mono, call.link, &submission);
     connection.replies.add_to_run((ticket, style), taken + run.len() * REQUEST_COST, false);
     client.client_info.commands += run.len() as u64;
     if may_write {
@@ -200,7 +200,7 @@ pub(super) fn submit_admitted(
 /// Returns the error for all requests if this node's shard has lost its place in the cluster.
 #[inline(always)]
 fn check_shard(strong: &Engine) -> Result<(), String> {
-    if strong.is_forgotten() {
+    if strong.shard.is_forgotten {
         return Err(format!("NOREPLICAS {}", Rollback::OF_THIS_CLUSTER));
     }
     Ok(())
@@ -223,7 +223,7 @@ fn enqueue(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), String> {
     } else if request.transaction.is_none()
         && !matches!(request.called.run, Run::Batch | Run::Script)
     {
-        call.node.strong.submit(call.now.mono, call.link, &request);
+        call.node.strong.sessions.submit(call.now.mono, call.link, &request);
         return Ok(());
     }
     enqueue_compound(call, request)
@@ -236,7 +236,7 @@ fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), 
     let queued = request.transaction.map(|(queued, _)| queued);
     let is_announced = call.node.clients.listeners.subscribers.is_announced(call.link);
     if request.after == After::Finish
-        && call.node.strong.is_sharded()
+        && call.node.strong.shard.is_one_of_several()
         && !is_announced
         && queued.is_some_and(|queued| queued.iter().any(|args| Subscribe::of(args).is_some()))
     {
@@ -267,13 +267,13 @@ fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), 
         .transaction
         .map(|(queued, watched)| (for_leader.as_ref().unwrap_or(queued), watched));
     let request = Submission { scripts: &scripts, context, transaction, ..request };
-    node.strong.submit(call.now.mono, call.link, &request);
+    node.strong.sessions.submit(call.now.mono, call.link, &request);
     // Only the leader can track the keys that a script reads.
     if lookup.seems_to_only_read && request.may_write && !request.is_tracked {
-        node.strong.expect_last_to_read(call.link);
+        node.strong.sessions.expect_last_to_read(call.link);
     }
     if is_announced {
-        let slot = node.strong.last_slot(call.link, node.setup.slots);
+        let slot = node.strong.sessions.last_slot(call.link, node.setup.slots);
         node.clients.listeners.subscribers.set_slot(call.link, slot);
     }
     Ok(())

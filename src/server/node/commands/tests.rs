@@ -51,7 +51,7 @@ impl Talk {
         self.node.handle_bytes(Now::default(), LINK, bytes.as_bytes());
         self.with(|connection, _| connection.replies.check());
         let mut all = Vec::new();
-        for batch in self.node.strong.open_batches(LINK) {
+        for batch in self.node.strong.sessions.open_batches(LINK) {
             for at in 0..batch.requests.len() {
                 let place = batch.places.iter().find(|place| at < place.end).expect("a place");
                 let (db, args) = (batch.requests.context.db.number(), batch.requests.args(at));
@@ -164,7 +164,8 @@ fn a_transaction_is_one_request() {
     });
     assert_eq!(talk.send(""), ["1 in 0: EXEC of [[SELECT, 3], [INCR, a]]"]);
     let third = StrongDb::new(3).expect("a database");
-    let afters = Vec::from_iter(talk.node.strong.open_batches(LINK).map(|batch| batch.after));
+    let afters =
+        Vec::from_iter(talk.node.strong.sessions.open_batches(LINK).map(|batch| batch.after));
     assert_eq!(afters, [After::Watch, After::Select(third)]);
     talk.with(|connection, _| connection.select_strong(third));
     talk.give("OK\n1\nEND\n", true);

@@ -34,7 +34,7 @@ impl Node {
             cluster: self.members.cluster_id(),
             member: self.members.me(),
             incarnation: self.incarnation(),
-            origin_id: self.strong.events().origin.map_or(0, |origin| origin.0),
+            origin_id: self.strong.feeds.events.origin.map_or(0, |origin| origin.0),
             request: None,
             task: None,
         }
@@ -52,18 +52,18 @@ impl Node {
 
     /// Lets the driver learn which request is running, for [`Busy::request`].
     pub fn set_request_watcher(&mut self, watcher: RequestWatcher) {
-        self.strong.hooks_mut().watcher = Some(watcher);
+        self.strong.hooks.watcher = Some(watcher);
     }
 
     /// Lets the driver learn which command is running, for [`Busy::task`], and kill a script.
     pub const fn set_running(&mut self, running: Option<&'static Running>) {
-        self.strong.hooks_mut().running = running;
+        self.strong.hooks.running = running;
     }
 
     /// Sets the clock that times commands, and enforces the time limit of scripts and transactions. Without one,
     /// scripts are limited by instruction count, so that a run can be replayed exactly.
     pub fn set_clock(&mut self, clock: Option<Clock>) {
-        self.strong.hooks_mut().clock = clock;
+        self.strong.hooks.clock = clock;
     }
 
     /// Handles a received [`Busy`] frame. If this node dialed the connection, `route` is the member or shard route that
@@ -101,7 +101,7 @@ impl Node {
         }
         self.with_strong(now, |strong, turn| strong.handle_busy(turn, busy.member, busy.request));
         if self.raft().leader() == Some(busy.member) || self.peers.need_busy(now.mono) {
-            self.strong.postpone_requests(now.mono);
+            self.strong.sessions.deadlines.postpone(now.mono);
             self.peers.busy_until = now.mono + self.setup.timing.silence;
         }
         self.postpone_for_member(now);
@@ -118,8 +118,8 @@ impl Node {
                 .into_iter()
                 .for_each(|open| open.link.handle_long_turn(now.mono));
         }
-        if self.strong.is_serving() || self.peers.have_quorum() {
-            self.strong.postpone_requests(now.mono);
+        if self.strong.log().is_serving() || self.peers.have_quorum() {
+            self.strong.sessions.deadlines.postpone(now.mono);
         }
         if let Some(shards) = &mut self.shards {
             shards.on_long_turn(now.mono);
@@ -130,11 +130,11 @@ impl Node {
 
     /// Postpones a shutdown, and what is kept for other shards or waits for them, because some node has been busy.
     fn postpone_deadlines(&mut self, now: Now) {
-        self.strong.postpone_retention(now.mono);
+        self.strong.shard.postpone_retention(now.mono);
         self.postpone_for_any_node(now);
         // A shard's report of a delay does not extend a shutdown, because the shutdown may be what causes the delay.
         if self.stopping.draining.is_some()
-            && (self.under_way().0 > 0 || self.strong.can_hand_over())
+            && (self.under_way().0 > 0 || self.strong.log().can_hand_over())
         {
             self.stopping.draining =
                 self.stopping.draining.max(Some(now.mono + self.setup.timing.drain));
@@ -149,7 +149,7 @@ impl Node {
     pub fn begin_turn(&mut self, now: Now) {
         let delays = &mut self.monitoring.observer.delays;
         delays.advance(now.mono);
-        delays.turns.begin_turn(self.strong.hooks().clock);
+        delays.turns.begin_turn(self.strong.hooks.clock);
     }
 
     /// Ends the turn of the strong databases, which run their requests then, and records what has taken long.
@@ -157,7 +157,7 @@ impl Node {
     pub(crate) fn run_timed_requests(&mut self, now: Now) {
         let observer = &self.monitoring.observer;
         self.strong.slow_commands.least = observer.slow_from();
-        self.strong.lua_mut().set_monitored(observer.monitors.is_on());
+        self.strong.lua.set_monitored(observer.monitors.is_on());
         let raft = self.raft();
         let headroom =
             raft.leads().map(|_| self.capacity.headroom(self.databases(), self.settings(), raft));
@@ -173,7 +173,7 @@ impl Node {
         let Delays { turns, disks, .. } = delays;
         let is_awaited = turns.measure(now.mono) && self.strong.raft().leads().is_some();
         if self.shards.is_some() {
-            for timing in self.strong.timings_for_origins() {
+            for timing in self.strong.shards().timings_for_origins() {
                 let busy = turns.around_relayed(timing.ran_at);
                 let (busy_us, disk_us) = (micros(busy), micros(disks.of_commit()));
                 timing.holdups = Some(Holdups { busy_us, disk_us });
@@ -206,7 +206,7 @@ impl Node {
         self.find_disk_majority();
         let in_reach = self.peers.in_reach().iter(self.peers.ids);
         for member in in_reach {
-            let is_wanted = self.strong.hooks().clock.is_some();
+            let is_wanted = self.strong.hooks.clock.is_some();
             if let Some(peer) = self.peers.get_mut(member).filter(|_| is_wanted) {
                 peer.ask(report);
             }
@@ -258,7 +258,7 @@ impl Node {
         self.clients.replicas.postpone(now);
         self.clients.client_pause.postpone(now, &self.peers);
         self.monitoring.postpone(now, timing);
-        if self.strong.is_serving() || self.peers.have_quorum() {
+        if self.strong.log().is_serving() || self.peers.have_quorum() {
             self.clients.user_changes.postpone(now + timing.request);
             self.membership.postpone(now + timing.request);
             self.sentinel.iter_mut().for_each(|sentinel| sentinel.postpone(now));
@@ -270,7 +270,7 @@ impl Node {
     /// because a leader reports that it is delayed.
     pub(crate) fn postpone_for_any_node(&mut self, now: Now) {
         let (now, timing) = (now.mono, self.setup.timing);
-        if self.strong.is_serving() || self.peers.have_quorum() {
+        if self.strong.log().is_serving() || self.peers.have_quorum() {
             self.clients.listeners.postpone(now, &timing);
         }
         self.shards.iter_mut().for_each(|shards| shards.postpone(now));

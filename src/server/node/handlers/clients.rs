@@ -32,7 +32,7 @@ use data::{
     command::{CommandSet, op::Answer, parameters::Settings, tuning::Tuning},
     store::{Databases, strong::StrongDb},
 };
-use strong::Unblock;
+use strong::{Replicator, Unblock};
 
 /// Connections to the sentinel port, which need no login, may use at most the client limit divided by this number.
 const SENTINEL_SHARE: usize = 4;
@@ -82,7 +82,7 @@ impl Node {
             if self.clients.table.change(link, |client| client.connection.on_delayed())
                 == Some(true)
             {
-                self.strong.abandon(link);
+                self.strong.sessions.abandon(link);
             }
         }
     }
@@ -94,7 +94,7 @@ impl Node {
     pub fn handle_freeze(&mut self) {
         self.clients.table.change_all(|link, client| {
             if client.connection.on_delayed() {
-                self.strong.abandon(link);
+                self.strong.sessions.abandon(link);
             }
         });
     }
@@ -113,7 +113,7 @@ impl Node {
             self.clients.table.take_over(now, link, *served);
         }
         // These clients were served before the log had determined which databases the numbers 1 and 2 select.
-        self.clients.table.renumber(self.strong.all_are_strong());
+        self.clients.table.renumber(self.strong.log().all_are_strong);
         self.forget_closed();
     }
 
@@ -232,7 +232,8 @@ impl Node {
         self.capacity.disk.on_not_saved(now);
         self.checkpoint.on_failed();
         self.damage.on_checkpoint_ended(false);
-        self.strong.end_checkpoint(&mut self.tables, false);
+        let Replicator { disk, log, .. } = &mut self.strong.replicator;
+        disk.end_checkpoint(log, &mut self.tables, false);
     }
 
     /// Whether a client waits for CONFIG REWRITE. The driver then calls [`Node::handle_rewritten`].
@@ -282,7 +283,7 @@ impl Node {
 
     /// Makes these commands unknown to clients, and to the scripts that this node runs.
     pub fn disable_commands(&mut self, commands: CommandSet) {
-        self.strong.lua_mut().disabled = commands;
+        self.strong.lua.disabled = commands;
     }
 
     /// Returns the last password that CONFIG SET has been given here, for CONFIG REWRITE. It may not be in force.
@@ -292,7 +293,7 @@ impl Node {
 
     /// Returns a meter for a request that this node runs outside the strong databases.
     pub(crate) fn meter(&self) -> Meter {
-        Meter::new(&self.request_limits(), self.strong.hooks().clock, None)
+        Meter::new(&self.request_limits(), self.strong.hooks.clock, None)
     }
 
     /// Calls [`Node::set_password`], and seeds the generator for ACL GENPASS. Must be called before the log is
@@ -339,7 +340,9 @@ impl Node {
     /// is in progress. It must be 0, since memory that is counted twice is never available again.
     #[must_use]
     pub fn miscounted(&self) -> usize {
-        self.strong.miscounted() + self.quorum.left_over() + self.clients.table.miscounted()
+        self.strong.sessions.miscounted()
+            + self.quorum.left_over()
+            + self.clients.table.miscounted()
     }
 
     /// Returns the view that the checks of simulations read between turns.
@@ -376,7 +379,8 @@ impl Node {
             return sentinel.open(link, (addresses.to.ip(), Credentials::new(is_trusted)), room);
         }
         let only_pages = self.setup.access.http_port == Some(addresses.to.port());
-        let mut connection = client::connection(stats, self.strong.all_are_strong(), only_pages);
+        let mut connection =
+            client::connection(stats, self.strong.log().all_are_strong, only_pages);
         if is_port_of(Mode::Cluster) {
             connection.speak_cluster();
         }
@@ -467,7 +471,7 @@ impl Node {
         let Some((takes_more, end)) = self.clients.table.consume(link, count) else { return };
         self.monitoring.stats.traffic.on_sent(count);
         if takes_more {
-            self.strong.resume(link);
+            self.strong.sessions.resume(link);
         }
         if let Some(action) = end {
             self.forget_client(link);
@@ -481,7 +485,7 @@ impl Node {
             (client.fresh && !planted(Mutant::HelloNotRead))
                 || (self.clients.table.takes_more(client)
                     // The writes that hold the clients may wait for this client's snapshot.
-                    && (!self.holds_clients() || self.strong.is_exporting(link)))
+                    && (!self.holds_clients() || self.strong.sessions.is_exporting(link)))
         })
     }
 

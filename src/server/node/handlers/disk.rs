@@ -17,6 +17,7 @@ use cluster::Startup;
 use data::store::strong::Standing;
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss, Seq};
 use raft::DataLoss;
+use strong::{Engine, Replicator};
 
 const MAY_HAVE_LOST_SHARD_STATE: &str = "this node is the only member of a shard and has lost a part of its log, \
     which may have said which slots it owns. Save its keys with `quorate backup DIR FILE`, and start it with \
@@ -30,7 +31,9 @@ const HAS_WEAKER_KEYS: &str = "databases 1 and 2 have keys and are not strong, s
 impl Node {
     /// Returns the reason why this node must not run with the data that it has replayed, if there is one.
     pub fn objection_to_data(&self) -> Option<&'static str> {
-        (self.strong.hides_levels() && self.has_keys_of_weaker_levels()).then_some(HAS_OTHER_LEVELS)
+        let hides_levels =
+            self.strong.log().all_are_strong && !self.strong.replicator.disk.were_all_strong;
+        (hides_levels && self.has_keys_of_weaker_levels()).then_some(HAS_OTHER_LEVELS)
     }
 
     /// Returns the reason why this node must not run after the losses found in its directory, if there is one. Only its
@@ -44,10 +47,11 @@ impl Node {
     }
 
     fn recover_strong(&mut self, part: &[u8]) {
-        self.strong.recover(part, &mut self.tables);
+        let Replicator { disk, log, .. } = &mut self.strong.replicator;
+        disk.recover(part, log, &mut self.tables);
         self.replica.old.drop_before(
             &mut self.replica.store,
-            self.strong.import().next_slot,
+            self.strong.log().import().next_slot,
             u32::MAX,
         );
     }
@@ -55,10 +59,12 @@ impl Node {
     /// Resumes the strong databases after the log is replayed. The only member of a cluster accepts a backup or a data
     /// loss at once, as it has nobody to consult.
     fn resume_strong(&mut self, now: Now, found: &Found) {
-        self.strong.learn_configuration(&self.configuration().clone());
+        let configuration = self.configuration().clone();
+        self.strong.raft_mut().learn_configuration(&configuration);
         self.replica.old.look_again();
         if self.members.len() == 1 {
-            self.strong.adopt_backup(&self.tables);
+            let Replicator { disk, log, .. } = &mut self.strong.replicator;
+            disk.adopt_backup(log, &self.tables);
             if found.loss != Loss::None {
                 self.strong.handle_disaster_recovery(found.loss == Loss::Tail && !found.disaster);
                 self.set_data_loss(now, DataLoss::Accepted);
@@ -66,7 +72,7 @@ impl Node {
             // Shards raise their versions above each other's, so jumps of this size would add up among them.
             if found.loss == Loss::More && !found.had_shards {
                 // The incarnation is the time of this start, and rises even if the clock was set back.
-                self.strong.skip_lost_terms(now.mono, found.incarnation, &mut self.rng);
+                self.strong.raft_mut().skip_lost_terms(now.mono, found.incarnation, &mut self.rng);
             }
         }
     }
@@ -78,7 +84,7 @@ impl Node {
             Entry::Strong(part) => self.recover_strong(part),
             Entry::Gap => {
                 self.damage.has_gap = true;
-                self.strong.handle_gap();
+                self.strong.replicator.disk.detached.on_gap();
             }
             Entry::PeerLog { member, incarnation, last } => {
                 self.peers.logs.recover(member, incarnation, last);
@@ -144,7 +150,8 @@ impl Node {
         let batch_time = self.monitoring.observer.on_durable(now);
         self.replica.on_batch_written(&mut self.group_commit, batch, batch_time);
         self.checkpoint.on_durable(batch);
-        self.strong.handle_written(now.mono, &mut self.rng);
+        let Replicator { disk, log, .. } = &mut self.strong.replicator;
+        disk.on_written(now.mono, log, &mut self.rng);
         if held && !self.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.links.dialed());
             let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
@@ -159,7 +166,8 @@ impl Node {
     pub fn handle_saved(&mut self, now: Now) {
         let now = self.replica.wall_clock.read(now);
         self.checkpoint.on_saved(now);
-        self.strong.end_checkpoint(&mut self.tables, true);
+        let Replicator { disk, log, .. } = &mut self.strong.replicator;
+        disk.end_checkpoint(log, &mut self.tables, true);
         tracing::info!(bytes = self.checkpoint.last_size(), "checkpoint complete");
         self.damage.on_checkpoint_ended(true);
         self.release(now);
@@ -249,7 +257,7 @@ impl Node {
     /// The checkpoint must wait until the node serves, and so has written to its log. Otherwise it would overwrite the
     /// repair's checkpoint, which holds the history from before the gap.
     fn maybe_continue_history(&mut self) {
-        if self.strong.is_serving() {
+        if self.strong.log().is_serving() {
             self.damage.has_gap = false;
             if self.members.len() == 1 {
                 self.checkpoint.want();
@@ -271,11 +279,14 @@ impl Node {
             reached(Hook::CheckpointBehind);
             return None;
         }
-        let may_rotate = self.strong.may_begin_checkpoint()
+        let may_rotate = self.strong.replicator.disk.may_begin_checkpoint(self.strong.log())
             && (self.strong.raft().term().0 > 0 || !self.replica.old.may_go_back());
-        if self.strong.has_unwritten() {
+        if self.strong.replicator.has_unwritten() {
             self.supersede();
-            self.group_commit.log_with(|room, out| self.strong.poll_write(room, wanted, out));
+            let Engine { replicator, shard, .. } = &mut self.strong;
+            let cluster = shard.committed_state().map(|state| state.assignment.cluster);
+            self.group_commit
+                .log_with(|room, out| replicator.poll_write(cluster, room, wanted, out));
         }
         if self.group_commit.gathered() == 0 && !(may_rotate && self.checkpoint.wants_segment()) {
             return None;
@@ -289,8 +300,9 @@ impl Node {
             self.supersede();
             let size = entries_size(self.databases());
             let log_min = self.setup.limits.checkpoint_log_min;
-            self.checkpoint.on_begun(size, self.strong.needs_checkpoint(), log_min);
-            self.strong.begin_checkpoint(&mut self.tables);
+            self.checkpoint.on_begun(size, self.strong.replicator.needs_checkpoint(), log_min);
+            let Replicator { disk, log, .. } = &mut self.strong.replicator;
+            disk.begin_checkpoint(log, &mut self.tables);
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");
         }
@@ -303,7 +315,7 @@ impl Node {
     /// shutdown must not wait.
     #[cold]
     fn has_batch_that_can_wait(&self) -> bool {
-        (self.group_commit.gathered() > 0 || self.strong.has_unwritten())
+        (self.group_commit.gathered() > 0 || self.strong.replicator.has_unwritten())
             && !self.checkpoint.awaits_log()
             && !self.group_commit.must_sync()
             && !self.raft().holds_messages()
@@ -316,13 +328,13 @@ impl Node {
     pub fn is_checkpoint_behind(&self) -> bool {
         self.checkpoint.is_behind(self.group_commit.logged())
             || self.capacity.shares.due_at.is_some()
-            || (self.strong.needs_checkpoint() && !self.peers.are_quorum())
+            || (self.strong.replicator.needs_checkpoint() && !self.peers.are_quorum())
     }
 
     /// Raises the format of the data directory if needed, before it gets data that earlier releases can't read.
     fn supersede(&mut self) {
         let tables = &self.tables;
-        let has_pieces = self.strong.has_logged_pieces() || tables.has_had_large_values();
+        let has_pieces = self.strong.raft().has_had_pieces() || tables.has_had_large_values();
         let has_users = tables.has_had_users() || self.clients.accounts.logged.stamp() > 0;
         let needs_format_8 = tables.has_had_deadlines()
             || tables.has_had_libraries()
@@ -360,7 +372,7 @@ impl Node {
             );
         }
         if self.checkpoint.takes_entries()
-            && self.strong.poll_checkpoint(
+            && self.strong.replicator.poll_checkpoint(
                 &mut self.tables,
                 self.setup.limits.checkpoint_slice,
                 &mut self.slice,
@@ -441,12 +453,12 @@ impl Node {
     pub(crate) fn run_dumps(&mut self, now: Now) {
         let (patience, may_stop) = (self.setup.timing.request, self.may_begin_last_dump());
         let Some(dumps) = &mut self.dumps else { return };
-        dumps.watch(now.mono, self.strong.committed_version(), patience);
+        dumps.watch(now.mono, self.strong.log().committed_version(), patience);
         if may_stop {
             dumps.begin_stop(now.mono + patience, &mut self.tables);
         }
         if dumps.waits_to_begin() {
-            let is_last = dumps.may_save_last(self.strong.committed_version());
+            let is_last = dumps.may_save_last(self.strong.log().committed_version());
             let readiness = self.readiness_to_dump(is_last);
             if let Some((dumps, parts)) = self.dumps_with_parts() {
                 dumps.begin(now, readiness, parts);
@@ -472,16 +484,19 @@ impl Node {
     fn readiness_to_dump(&self, is_last: bool) -> Readiness {
         let has_caught_up = !self.monitoring.observer.is_catching_up;
         let is_current = match self.raft().leads() {
-            Some(_) => self.strong.acknowledged().is_some(),
-            None => self.strong.is_serving() && has_caught_up,
+            Some(_) => self.strong.log().acknowledged().is_some(),
+            None => self.strong.log().is_serving() && has_caught_up,
         };
-        if !self.strong.all_are_strong() && self.has_keys_of_weaker_levels() {
+        if !self.strong.log().all_are_strong && self.has_keys_of_weaker_levels() {
             Readiness::Never(HAS_WEAKER_KEYS)
         } else if self.tables.following().standing() == Standing::Copying {
             Readiness::Never("this cluster has no complete copy of its source")
-        } else if !self.strong.has_all_keys() {
+        } else if !self.strong.log().has_all_keys() {
             Readiness::NotYet("this node lacks the data of its cluster")
-        } else if self.stopping.overdue && self.members.len() == 1 && self.strong.load().0 > 0 {
+        } else if self.stopping.overdue
+            && self.members.len() == 1
+            && self.strong.sessions.busy() > 0
+        {
             Readiness::NotYet("writes are still waiting for the disk")
         } else if is_current || (is_last && has_caught_up && self.members.len() > 1) {
             Readiness::Ready

@@ -45,7 +45,7 @@ impl Node {
     /// since the turn began. A driver whose time stands still during a turn need not call this.
     #[inline]
     pub fn handle_inputs_received(&mut self, at: Instant) {
-        self.strong.handle_inputs_received(at);
+        self.strong.raft_mut().on_inputs_received(at);
         self.quorum.on_inputs_received(at);
         self.clients.client_pause.on_inputs_received(at);
     }
@@ -162,7 +162,7 @@ impl Node {
         self.clients.table.end_turn(now, &mut self.monitoring);
         self.forget_closed();
         while let Some(excerpt) =
-            self.clients.table.poll_dropped().or_else(|| self.strong.poll_dropped())
+            self.clients.table.poll_dropped().or_else(|| self.strong.sessions.dropped.pop())
         {
             excerpt.discard(&mut self.tables);
         }
@@ -171,7 +171,7 @@ impl Node {
     /// Adds the commands that scripts have called in this turn to the statistics and to MONITOR, and their denials to
     /// ACL LOG.
     fn count_script_calls(&mut self, now: Now) {
-        let (lua, observer) = (self.strong.lua_mut(), &mut self.monitoring.observer);
+        let (lua, observer) = (&mut self.strong.lua, &mut self.monitoring.observer);
         for (called, nanos) in lua.take_calls() {
             observer.count(called, None);
             observer.time(called, &[nanos]);
@@ -272,7 +272,7 @@ impl Node {
 
     pub(crate) fn resume_scripts(&mut self, now: Now) {
         loop {
-            let may = !self.strong.lua().is_busy() && !self.holds_clients();
+            let may = !self.strong.lua.is_busy() && !self.holds_clients();
             let Some(link) = self.clients.accounts.scripts.poll_waiting(may) else { break };
             self.run_client(now, link, Input::Resume);
         }
@@ -290,7 +290,7 @@ impl Node {
         if !self.can_run_background() {
             return;
         }
-        let mut watch = Stopwatch::start(self.strong.hooks().clock);
+        let mut watch = Stopwatch::start(self.strong.hooks.clock);
         let meter = &self.meter();
         let Clients { background, table, .. } = &mut self.clients;
         let link = background.next_client(|batch| self.group_commit.is_durable(batch));
@@ -317,7 +317,7 @@ impl Node {
         let databases = Databases::of(&self.replica.store, &self.tables);
         let own = &self.monitoring.observer.settings;
         if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, databases, own) {
-            self.strong.send_memory_limit(limit, own.policy);
+            self.strong.replicator.send_memory_limit(limit, own.policy);
         }
         if self.clients.client_pause.is_on() {
             self.capacity.eviction.due_at = None;
@@ -338,12 +338,14 @@ impl Node {
                 });
             } else {
                 self.capacity.eviction.evicted += u64::from(match db {
-                    Db::STRONG => self.with_strong(now, |it, turn| it.evict(turn, strong_db, &key)),
+                    Db::STRONG => {
+                        self.with_strong(now, |it, turn| it.writer(turn).evict(strong_db, &key))
+                    }
                     _ => self.replica.delete(now, &mut self.group_commit, db, &key).is_some(),
                 });
             }
         }
-        self.strong.propose(&self.tables);
+        self.strong.replicator.log.propose(&self.tables);
     }
 
     fn next_victim(&mut self, now: Now, settings: &Settings) -> Option<(Candidate, u32)> {
@@ -355,7 +357,7 @@ impl Node {
             is_clock_wrong: self.replica.wall_clock.is_wrong(),
             quorum: self.members.quorum(),
             is_held_up: self.is_log_full() || self.capacity.disk.is_stalled(),
-            takes_strong: self.strong.takes_writes() && !self.tables.following().is_on(),
+            takes_strong: self.strong.log().takes_writes() && !self.tables.following().is_on(),
             moving: self.levels.as_ref().and_then(|levels| levels.moving()),
             takes_quorum: self.votes() && !self.is_crowded(),
         };
@@ -410,9 +412,9 @@ impl Node {
 
 /// The strong databases.
 impl Node {
-    /// See [`Engine::set_data_loss`].
+    /// See [`strong::Replicator::set_data_loss`].
     pub(crate) fn set_data_loss(&mut self, now: Now, data_loss: DataLoss) {
-        self.with_strong(now, |strong, turn| strong.set_data_loss(turn, data_loss));
+        self.with_strong(now, |strong, turn| strong.replicator.set_data_loss(turn, data_loss));
     }
 
     /// Starts the strong databases, once the cluster is bootstrapped and this node knows whether it has lost data.
@@ -422,14 +424,14 @@ impl Node {
     }
 
     fn end_turn_of_strong(&mut self, now: Now) {
-        let is_new = !self.strong.import().is_done()
+        let is_new = !self.strong.log().import().is_done()
             && if self.cluster.is_bootstrapped() {
                 self.votes() && !self.databases().holds(Db::STRONG)
             } else {
                 !self.databases().has_chosen()
             };
-        self.strong.set_new(is_new);
-        if self.strong.is_started() && self.strong.incarnation() < self.incarnation() {
+        self.strong.is_new = is_new;
+        if self.strong.log().is_started() && self.strong.log().incarnation < self.incarnation() {
             // Peers have made this node switch to a higher incarnation.
             self.start_strong(now);
         }
@@ -440,10 +442,10 @@ impl Node {
         self.capacity.usage.follow_policy(now.mono, self.monitoring.observer.settings.policy.order);
         self.capacity.usage.take_unsent(|keys| {
             let in_reach = self.peers.iter().filter(|peer| peer.votes_in_reach());
-            in_reach.for_each(|peer| self.strong.send_used_keys(peer.id, keys));
+            in_reach.for_each(|peer| self.strong.replicator.send_used_keys(peer.id, keys));
         });
-        if self.strong.serves_standbys() {
-            self.strong.set_standby_limits(standby_limits(self.settings()));
+        if self.strong.feeds.standbys.are_served(self.strong.log()) {
+            self.strong.feeds.standbys.limits = standby_limits(self.settings());
         }
         self.tables.limit_indexes(index_limits(self.databases(), self.settings()));
         self.run_strong(now);
@@ -457,11 +459,11 @@ impl Node {
             self.run_listeners(now);
         }
         self.deliver_strong_replies(now);
-        self.clients.unblocks.run(&self.strong, &mut self.clients.table);
+        self.clients.unblocks.run(&self.strong.sessions, &mut self.clients.table);
         if self.clients.listeners.is_on() {
             self.run_listeners(now);
         }
-        self.strong.poll_frames(|to, is_answer, frames| {
+        self.strong.replicator.post.poll_frames(|to, is_answer, frames| {
             let Some(peer) = self.peers.get_mut(to) else { return };
             move_bytes(
                 frames,
@@ -471,14 +473,14 @@ impl Node {
         if self.failover.is_in_progress() {
             self.run_failover(now);
         }
-        if self.strong.needs_checkpoint() {
+        if self.strong.replicator.needs_checkpoint() {
             self.checkpoint.want();
         }
 
         if self.can_drop_old_records()
             && self.replica.old.drop_before(
                 &mut self.replica.store,
-                self.strong.import().next_slot,
+                self.strong.log().import().next_slot,
                 SLOTS_PER_TURN,
             )
         {
@@ -509,15 +511,15 @@ impl Node {
 
     /// Whether the old (pre-Raft) table has records that are also committed and durable in this node's Raft log.
     pub(crate) fn can_drop_old_records(&self) -> bool {
-        self.replica.old.dropped() < self.strong.import().next_slot
-            && self.strong.is_whole()
-            && self.strong.applied().index <= self.strong.raft().durable()
+        self.replica.old.dropped() < self.strong.log().import().next_slot
+            && self.strong.log().is_whole()
+            && self.strong.log().committed().index <= self.strong.raft().durable()
     }
 
     /// On a leader, imports the old (pre-Raft) table into the log. It first merges the tables of at least one member of
     /// every majority, so that the result has every acknowledged write.
     fn run_import(&mut self) {
-        let heard = self.strong.acknowledging_followers().among(self.peers.voting());
+        let heard = self.strong.log().acknowledging_followers().among(self.peers.voting());
         let shown = self
             .replica
             .streams()
@@ -526,7 +528,7 @@ impl Node {
         let sources =
             shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
         let needs_none = self.cluster.has_bootstrapped_empty()
-            || self.strong.import().next_slot >= self.setup.slots;
+            || self.strong.log().import().next_slot >= self.setup.slots;
         if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
             return self.strong.import_next(
                 &self.replica.store,
@@ -572,8 +574,8 @@ impl Node {
             now,
             is_paused: self.clients.client_pause.is_on(),
             limits,
-            clock: self.strong.hooks().clock,
-            running: self.strong.hooks().running,
+            clock: self.strong.hooks.clock,
+            running: self.strong.hooks.running,
             tables: &mut self.tables,
             rng: &mut self.rng,
             is_reluctant,
@@ -613,13 +615,14 @@ impl Node {
     /// lost link stays down for at least a round trip.
     pub(crate) fn note_links(&mut self) {
         let (strong, live) = (&mut self.strong, self.peers.in_reach());
-        if strong.connected() != live {
+        if strong.replicator.connected() != live {
             strong
+                .replicator
                 .connected()
                 .without(live)
                 .iter(self.peers.ids)
-                .for_each(|member| strong.handle_disconnected(member));
-            live.without(strong.connected())
+                .for_each(|member| strong.replicator.handle_disconnected(member));
+            live.without(strong.replicator.connected())
                 .iter(self.peers.ids)
                 .for_each(|member| strong.handle_connected(member));
         }

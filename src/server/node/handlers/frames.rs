@@ -255,7 +255,7 @@ impl Node {
     /// Whether this node merges the old (pre-Raft) table that a peer starts to send. The tables of members that may
     /// have lost data count only in a disaster recovery start.
     fn takes_old_table(&self, of: &Peer) -> bool {
-        !self.strong.import().is_done()
+        !self.strong.log().import().is_done()
             && (self.cluster.is_waiting() || (self.strong.imports() && of.votes))
     }
 

@@ -236,9 +236,9 @@ impl Node {
             self.postpone_for_any_node(now);
         }
         let Some(next) = self.with_levels(now, Levels::begin_turn).flatten() else { return };
-        let Some(committed) = self.strong.committed_shard_state().cloned() else { return };
+        let Some(committed) = self.strong.shard.committed_state().cloned() else { return };
         self.with_strong(now, |strong, turn| {
-            strong.change_shard_state(turn, |shard_state| {
+            strong.writer(turn).change_shard_state(|shard_state| {
                 // The change was decided from `committed`, and may be wrong under a later assignment (S3).
                 let is_current = |shard_state: &&ShardState| {
                     shard_state.holding.levels == committed.holding.levels
@@ -273,13 +273,13 @@ impl Node {
         work: impl FnOnce(&mut Levels, &mut LevelsContext<'_>) -> T,
     ) -> Option<T> {
         let is_fit =
-            self.votes() && self.strong.has_all_keys() && self.peers.service == Service::Full;
+            self.votes() && self.strong.log().has_all_keys() && self.peers.service == Service::Full;
         let ((count, size), limits) = (self.quorum.load(), &self.setup.limits);
         let is_busy =
             self.is_log_full() || count > limits.requests_max || size > self.requests_size_max();
         let limits = self.request_limits();
         let levels = self.levels.as_deref_mut()?;
-        levels.follow(self.strong.committed_shard_state(), is_fit, self.strong.is_held());
+        levels.follow(self.strong.shard.committed_state(), is_fit, self.strong.shard.is_held);
         self.replica.set_connectivity(self.peers.connectivity(self.cluster.votes()));
         let context = &mut LevelsContext {
             now,

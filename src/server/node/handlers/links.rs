@@ -150,7 +150,7 @@ impl Node {
             self.actions.push_back(Action::SetMembers);
             self.peers.send_addresses(&self.members);
         }
-        if self.strong.all_are_strong() {
+        if self.strong.log().all_are_strong {
             self.links.send(link, &Frame::AllStrong);
         }
         if self.numbering.is_undecided() {
@@ -456,7 +456,7 @@ impl Node {
         let is_behind = self.monitoring.observer.is_catching_up
             || self.rebuilds_indexes()
             || self.capacity.stalls.is_behind()
-            || !self.strong.has_recovered();
+            || !self.strong.log().has_recovered();
         let (now, timing) = (self.monitoring.observer.turn_at(), &self.setup.timing);
         let cannot_commit =
             self.raft().leads().is_some() && self.monitoring.is_leader_overdue(now, timing);

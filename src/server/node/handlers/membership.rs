@@ -73,7 +73,7 @@ impl Node {
             if add { self.cluster.plan_join(address, &self.change_progress()) } else { Ok(None) };
         let delay = match &planned {
             Ok(Some(next)) => {
-                self.strong.suggest(next);
+                self.strong.replicator.suggest(next);
                 ""
             }
             Ok(None) if !add => self.discovery_state().text(),
@@ -131,7 +131,7 @@ impl Node {
             }
             Ok(Some(configuration)) => {
                 request.is_suggested = true;
-                self.strong.suggest(&configuration);
+                self.strong.replicator.suggest(&configuration);
             }
             Ok(None) | Err(_) => {}
         }
@@ -146,7 +146,7 @@ impl Node {
         }
         if is_listed && !self.cluster.is_settled() {
             if let Some(configuration) = self.cluster.next_configuration(&progress) {
-                self.strong.suggest(&configuration);
+                self.strong.replicator.suggest(&configuration);
             }
         } else if self.membership.requests.is_empty() && self.membership.unsaved.is_none() {
             self.membership.due_at = None;
@@ -195,7 +195,7 @@ impl Node {
             return;
         }
         self.membership.on_adopted(&configuration);
-        self.strong.learn_configuration(&configuration);
+        self.strong.raft_mut().learn_configuration(&configuration);
         self.announce_configuration(now, &configuration);
         let Some(members) = self.peers.members_under(&self.members, &configuration) else {
             return self.leave(now, configuration);
@@ -321,7 +321,7 @@ impl Node {
             is_synced: self.own_report().is_synced,
             is_leader: self.raft().leads().is_some(),
             lagging: lagging.map(|(member, ..)| member).collect(),
-            finds_no_leader: self.strong.finds_no_leader(),
+            finds_no_leader: self.strong.replicator.elections.are_stuck(self.strong.log()),
         }
     }
 }
@@ -502,7 +502,7 @@ impl Node {
         if is_better
             && since + self.setup.timing.silence <= now.mono
             && !planted(Mutant::LeadsDespiteBrokenLink)
-            && self.strong.hand_over(now.mono, id)
+            && self.strong.raft_mut().transfer(now.mono, id)
         {
             peer.health.better_since = None;
             tracing::warn!(
@@ -586,7 +586,7 @@ impl Node {
     pub(crate) fn on_placement(&mut self, from: (NodeId, u64), placement: Placement) -> bool {
         let has_changed = self.directory.placements.set(from, placement);
         if has_changed {
-            self.strong.set_priorities(self.directory.placements.priorities());
+            self.strong.raft_mut().set_priorities(self.directory.placements.priorities());
             self.preference.restart(from.0);
         }
         has_changed
@@ -595,7 +595,7 @@ impl Node {
     /// Called on the welcome of a peer, which has been unreachable until now.
     pub(crate) fn renew_placement(&mut self, from: NodeId, incarnation: u64) {
         self.directory.placements.on_welcomed(from, incarnation, &self.members);
-        self.strong.set_priorities(self.directory.placements.priorities());
+        self.strong.raft_mut().set_priorities(self.directory.placements.priorities());
         self.preference.restart(from);
     }
 
@@ -617,7 +617,7 @@ impl Node {
         let may_begin = !self.members.configuration().is_changing() && !raft.is_transferring();
         if let Some(to) = self.preference.poll(now.mono, (me, term), &rivals, raft.last_transfer())
             && may_begin
-            && self.strong.hand_over(now.mono, to)
+            && self.strong.raft_mut().transfer(now.mono, to)
         {
             self.preference.on_attempt(now.mono);
             tracing::info!(

@@ -159,7 +159,7 @@ impl Node {
             unsettled: queue_max,
             kept: if is_short || is_input_waiting { 0 } else { room / 8 },
             kept_for_snapshot: if is_short { queue_max } else { room / 4 },
-            received: (budget.unused() + self.strong.receiving_size() as u64) / 3,
+            received: (budget.unused() + self.strong.replicator.post.begun_size() as u64) / 3,
             holds_writes: self.tables.has_snapshots()
                 && (has_many_copies || is_short)
                 && !planted(Mutant::KeepsEveryOldValue),
@@ -210,8 +210,8 @@ impl Node {
             old_values: self.tables.overhead() as u64,
             requests: (self.under_way().1 + self.strong.received_size()) as u64,
             replies: self.strong.replies_size() as u64,
-            clients: (buffers + self.strong.stalled_size()) as u64,
-            replication: self.strong.entries_size() + unwritten as u64,
+            clients: (buffers + self.strong.sessions.stalled_size()) as u64,
+            replication: self.strong.log().entries_size() + unwritten as u64,
         }
     }
 
@@ -272,7 +272,7 @@ impl Node {
                 dumps.fail_if_stalled(time, parts);
             }
             let is_stalled = |link, heard: Instant| {
-                (self.strong.is_exporting(link) && heard + timeout <= now)
+                (self.strong.sessions.is_exporting(link) && heard + timeout <= now)
                     || self.clients.replicas.is_getting_snapshot(link)
             };
             let clients = self.clients.table.iter();

@@ -21,7 +21,7 @@ impl Node {
     /// Sets the flag `--strong-databases`. Must be called before the log is replayed.
     pub fn set_strong_databases(&mut self, flag: StrongDatabases) {
         self.numbering.set_flag(flag);
-        self.strong.set_all_strong(self.numbering.all_are_strong());
+        self.strong.replicator.log.all_are_strong = self.numbering.all_are_strong();
     }
 
     pub(crate) fn has_keys_of_weaker_levels(&self) -> bool {
@@ -31,7 +31,8 @@ impl Node {
     /// Initializes the numbering from the data directory. Called after the log is replayed, and before the cluster can
     /// be bootstrapped in this incarnation.
     pub(crate) fn resume_numbering(&mut self, found: &Found) {
-        let (cluster, were_all_strong) = (&self.cluster, self.strong.were_all_strong());
+        let (cluster, were_all_strong) =
+            (&self.cluster, self.strong.replicator.disk.were_all_strong);
         let is_used = cluster.has_logged_bootstrap()
             || cluster.is_restored()
             || (self.has_keys_of_weaker_levels() && !were_all_strong);
@@ -55,8 +56,8 @@ impl Node {
     /// the same number.
     pub(crate) fn apply_numbering(&mut self) {
         let all_are_strong = self.numbering.all_are_strong();
-        if self.strong.all_are_strong() != all_are_strong {
-            self.strong.set_all_strong(all_are_strong);
+        if self.strong.log().all_are_strong != all_are_strong {
+            self.strong.replicator.log.all_are_strong = all_are_strong;
             tracing::info!("strong-databases is {}", numbering::name(all_are_strong));
             self.clients.table.renumber(all_are_strong);
             self.forget_closed();
@@ -65,7 +66,7 @@ impl Node {
         // bootstrapped.
         if self.numbering.is_auto() {
             let mut entry = Vec::new();
-            self.strong.write_numbering(&mut entry);
+            self.strong.replicator.disk.write_numbering(all_are_strong, &mut entry);
             self.group_commit.log_entries(&entry);
         }
     }
@@ -124,7 +125,7 @@ impl Node {
     pub(crate) fn consider_numbering(&mut self, now: Now, proposal: Proposal) {
         let is_empty = self.tables.keys_and_bytes().0 == 0
             && !self.has_keys_of_weaker_levels()
-            && self.strong.committed_shard_state().is_none();
+            && self.strong.shard.committed_state().is_none();
         if is_empty
             && self.numbering.accepts(proposal)
             && self.numbering.all_are_strong() != proposal.all_are_strong

@@ -82,7 +82,7 @@ impl Node {
     /// cluster.
     #[must_use]
     pub fn shard_state(&self) -> Option<&ShardState> {
-        self.strong.committed_shard_state().map(|shard_state| &**shard_state)
+        self.strong.shard.committed_state().map(|shard_state| &**shard_state)
     }
 }
 
@@ -114,7 +114,7 @@ impl Node {
         if self.shards.is_none() {
             self.levels = Some(Box::default());
             let name = self.rng.bits() ^ self.incarnation();
-            self.strong.events_mut().origin = Some(OriginId(name));
+            self.strong.feeds.events.origin = Some(OriginId(name));
             self.shards = Some(Box::new(Shards::new(
                 name,
                 self.setup.slots,
@@ -145,7 +145,7 @@ impl Node {
         }
         self.run_timed_requests(now);
         self.follow_committed_users(now);
-        if self.strong.committed_shard_state().is_some() || self.strong.has_routed() {
+        if self.strong.shard.committed_state().is_some() || self.strong.sessions.has_routed() {
             self.ensure_shards();
         }
         let limits = self.request_limits();
@@ -154,7 +154,7 @@ impl Node {
                 |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
             let reached =
                 |link| addresses(link).unwrap_or(Addresses::UNKNOWN).to.ip().to_canonical();
-            let (local_status, hooks) = (local_status!(self), self.strong.hooks());
+            let (local_status, hooks) = (local_status!(self), self.strong.hooks);
             shards.end_turn(
                 now.mono,
                 (local_status, &reached),
@@ -172,7 +172,7 @@ impl Node {
         if self.shards.is_some() {
             self.share_users(now);
             let is_wanted = tracks_usage(&self.monitoring.observer.settings);
-            if let Some(used) = self.strong.poll_keys_used_by_origins(is_wanted) {
+            if let Some(used) = self.strong.shards().poll_keys_used_by_origins(is_wanted) {
                 self.capacity.usage.on_reported(
                     now.mono,
                     Databases::of(&self.replica.store, &self.tables),
@@ -186,12 +186,13 @@ impl Node {
     fn begin_turn_of_shards(&mut self, now: Now) {
         let settings = memory::of_strong(self.databases(), self.settings());
         let shortage = self.capacity.shortage(self.databases(), &settings);
-        self.strong.set_shortage(shortage);
+        self.strong.shard.shortage = shortage;
         let Some(mut shards) = self.shards.take() else { return };
         shards.send_crossings(self.members.me(), || self.crossings());
         let (address, shard_state) =
             (self.members.address(self.members.me()), self.tables.shard_state());
-        self.strong.set_forgotten(shards.is_reminded(now.mono, address, shard_state.is_some()));
+        self.strong.shard.is_forgotten =
+            shards.is_reminded(now.mono, address, shard_state.is_some());
         if shards.is_review_due(&self.strong) {
             let own = local_status!(self).own_state(&self.strong);
             self.with_strong(now, |strong, turn| shards.review(&own, strong, turn));
@@ -218,7 +219,8 @@ impl Node {
 
     /// Returns this node's combined counts of cross-slot requests.
     pub(crate) fn crossings(&self) -> Crossings {
-        let mut all = self.strong.crossings(self.setup.slots);
+        let mut all = self.strong.lua.crossings.clone();
+        self.strong.sessions.add_crossings(self.setup.slots, &mut all);
         all.merge(&self.monitoring.stats.cross_slot.found);
         all
     }
@@ -290,7 +292,7 @@ impl Node {
             return;
         };
         self.with_strong(now, |strong, turn| {
-            strong.change_shard_state(turn, |last| {
+            strong.writer(turn).change_shard_state(|last| {
                 let mut next =
                     last.filter(|last| last.assignment.number + 1 == catalog.number)?.clone();
                 (next.assignment.number, next.assignment.catalog) =

@@ -108,7 +108,7 @@ impl Node {
                 ticket,
                 after: After::Users,
             };
-            self.strong.submit_user_request(now.mono, link, &submission);
+            self.strong.sessions.submit_user_request(now.mono, link, &submission);
         }
     }
 
@@ -167,12 +167,12 @@ impl Node {
     pub(crate) fn complete_logged_users(&mut self, now: Now) {
         let (copy, logged) = (&self.clients.accounts.logged, self.tables.users());
         let is_due = logged.catalog.number < copy.stamp() || copy.resets(&logged.catalog);
-        if !is_due || !self.strong.takes_writes() {
+        if !is_due || !self.strong.log().takes_writes() {
             return;
         }
         let (copy, requested) = (copy.clone(), Version::at_unix_ms(now.wall_ms, self.members.me()));
         self.with_strong(now, |strong, turn| {
-            strong.change_users(turn, |tx| {
+            strong.writer(turn).change_users(|tx| {
                 if tx.users().number < copy.stamp() {
                     tx.set_users(copy.users());
                 }
@@ -193,7 +193,7 @@ impl Node {
             let mut result = None;
             if is_ready {
                 result = self.with_strong(now, |strong, turn| {
-                    strong.change_users(turn, |tx| request.run(tx))
+                    strong.writer(turn).change_users(|tx| request.run(tx))
                 });
             }
             let (stamp, answer) = match result.unwrap_or_else(|| Err(NOT_READY.into())) {
@@ -218,7 +218,7 @@ impl Node {
         if (own == 0 && logged.number == 0) || !self.votes() {
             return;
         }
-        if logged.number > own && self.strong.has_committed_users(tables) {
+        if logged.number > own && self.strong.log().has_committed_users(tables) {
             self.follow_logged_users(now, Arc::clone(logged));
         }
         self.clients.accounts.logged.store(now, &mut self.replica, &mut self.group_commit);
@@ -386,8 +386,8 @@ impl Node {
         let (accounts, store) = (&self.clients.accounts, &self.replica.store);
         let stamp = self.tables.users().catalog.number;
         let is_ready = || {
-            self.strong.is_serving()
-                && self.strong.takes_writes()
+            self.strong.log().is_serving()
+                && self.strong.log().takes_writes()
                 && stamp >= accounts.logged.stamp()
                 && (stamp > 0 || accounts.agrees_with(&self.peers))
         };
@@ -419,7 +419,7 @@ impl Node {
             (updates.len(), Version::at_unix_ms(now.wall_ms, self.members.me()));
         updates.push((FileHistory::KEY, Some(history.encode())));
         let logged = self.with_strong(now, |strong, turn| {
-            strong.change_users(turn, |tx| {
+            strong.writer(turn).change_users(|tx| {
                 if tx.users().number != stamp {
                     return None;
                 }

@@ -14,7 +14,7 @@ use leaderless::Stream;
 use log::{Batch, Entry, Seq};
 use net::wire::Frame;
 use raft::DataLoss;
-use strong::{COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, Participant};
+use strong::{COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, Participant, Replicator};
 
 /// The cluster's inputs and outputs.
 impl Node {
@@ -32,10 +32,11 @@ impl Node {
             peer.voted = known.is_some_and(cluster::Peer::voted_at_hello);
             peer.is_outdated = self.cluster.is_outdated(peer.id);
         }
+        let replicator = &mut self.strong.replicator;
         let compares_terms = |id: &NodeId| self.cluster.shares_protocol(*id, COMPARES_TERMS);
-        self.strong.set_comparing_members(self.members.peers().filter(compares_terms).collect());
+        replicator.set_comparing_members(self.members.peers().filter(compares_terms).collect());
         let leases = |id: &NodeId| self.cluster.shares_protocol(*id, FOLLOWER_LEASES);
-        self.strong.set_leasing_members(self.members.peers().filter(leases).collect());
+        replicator.log.set_leasing_members(self.members.peers().filter(leases).collect());
         self.replica.set_known_losses(self.cluster.known_losses());
         while let Some(output) = self.cluster.poll_output() {
             self.on_cluster_output(now, output);
@@ -209,7 +210,7 @@ impl Node {
             Entry::Gap.encode(out);
             true
         });
-        self.strong.handle_gap();
+        self.strong.replicator.disk.detached.on_gap();
     }
 
     fn can_merge_logs(&self) -> bool {
@@ -226,7 +227,10 @@ impl Node {
     pub(crate) fn maybe_join_repair(&mut self, now: Now) {
         let is_outdated = self.awaits_merged_log() && self.cluster.is_merge_outdated();
         let must_merge = is_outdated || self.cluster.blocks_repair();
-        if must_merge && self.strong.finds_no_leader() && self.can_merge_logs() {
+        if must_merge
+            && self.strong.replicator.elections.are_stuck(self.strong.log())
+            && self.can_merge_logs()
+        {
             if is_outdated {
                 tracing::warn!(
                     "a member has to recover again before the election, so the repair starts over"
@@ -247,10 +251,10 @@ impl Node {
     pub(crate) fn merge_logs(&mut self, now: Now) {
         if !self.cluster.merges_logs() || !self.can_merge_logs() {
             self.cluster.set_logs(Logs::Unmerged);
-            return self.strong.end_merge();
+            return self.strong.replicator.end_merge();
         }
         let why = self.cluster.status().reason();
-        if !self.strong.is_started()
+        if !self.strong.log().is_started()
             && matches!(why, Some(NotVoting::Damaged | NotVoting::Requested))
         {
             // The damage has hit the record of the bootstrap, and no member is left to report it.
@@ -265,7 +269,8 @@ impl Node {
             lacks_entries,
             has_quorum_keys: [Db::STRONG, Db::QUORUM].iter().any(|db| store.bytes(*db) > 0),
         };
-        let merged = self.with_strong(now, |strong, turn| strong.merge_logs(turn, participant));
+        let merged =
+            self.with_strong(now, |strong, turn| strong.replicator.merge_logs(turn, participant));
         self.cluster.set_logs(merged.map_or(Logs::Merging, damage::describe_merge));
     }
 
@@ -294,7 +299,7 @@ impl Node {
             .collect();
         // This node must not hold deleted records whose tombstones all others have removed.
         if self.cluster.is_recovery_answered()
-            && self.strong.has_recovered()
+            && self.strong.log().has_recovered()
             && self.replica.is_clean()
         {
             self.with_cluster(now, |cluster, batch, _| cluster.maybe_rejoin(repaired_by, batch));
@@ -304,15 +309,16 @@ impl Node {
         });
         let Some(is_bootstrap) = merged else { return };
         if is_bootstrap {
-            self.strong.adopt_backup(&self.tables);
+            let Replicator { disk, log, .. } = &mut self.strong.replicator;
+            disk.adopt_backup(log, &self.tables);
         }
         // All members have agreed to continue from the most up-to-date log.
-        if !self.strong.has_recovered() {
+        if !self.strong.log().has_recovered() {
             self.strong.handle_disaster_recovery(self.cluster.all_have_what_was_synced());
             if self.cluster.relies_on_merged_logs() && !planted(Mutant::MergeAcceptsLaterLoss) {
                 self.damage.awaits_log |=
                     self.cluster.status().reason() == Some(NotVoting::Damaged);
-                self.with_strong(now, |strong, turn| strong.set_merged(turn));
+                self.with_strong(now, |strong, turn| strong.replicator.set_merged(turn));
             } else {
                 self.set_data_loss(now, DataLoss::Accepted);
             }

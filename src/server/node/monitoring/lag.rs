@@ -26,7 +26,7 @@ pub(crate) struct Behind {
 
 impl Behind {
     pub(crate) fn of(stream: &Stream, strong: &Engine) -> Self {
-        let lacks = strong.lag(stream.id());
+        let lacks = strong.log().lag(stream.id());
         Self {
             bytes: stream.outbox().len() as u64 + lacks.map_or(0, |lacks| lacks.bytes),
             entries: lacks.map(|lacks| lacks.entries),
@@ -77,6 +77,6 @@ impl Ends {
     fn are_ahead_of(self, stream: &Stream, strong: &Engine) -> bool {
         !stream.is_whole()
             || self.stream > (stream.generation(), stream.outbox().acked())
-            || strong.matched(stream.id()).is_some_and(|matched| self.log > matched)
+            || strong.log().matched(stream.id()).is_some_and(|matched| self.log > matched)
     }
 }

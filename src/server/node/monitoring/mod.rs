@@ -64,8 +64,8 @@ impl Monitoring {
     /// count, because no election can succeed then.
     pub(crate) fn watch_leader(&mut self, now: Instant, strong: &Engine, peers: &Peers) {
         let since = &mut self.stats.leaderless_since;
-        *since =
-            (!strong.is_serving()).then(|| since.filter(|_| peers.have_quorum()).unwrap_or(now));
+        *since = (!strong.log().is_serving())
+            .then(|| since.filter(|_| peers.have_quorum()).unwrap_or(now));
     }
 
     /// Whether this node has had no leader for so long that requests have stopped waiting for one.
@@ -86,7 +86,7 @@ impl Monitoring {
     pub(crate) fn watch_indexes(&mut self, strong: &Engine, tables: &Tables) {
         let observer = &mut self.observer;
         observer.has_reloaded = observer.is_catching_up
-            || !strong.is_whole()
+            || !strong.log().is_whole()
             || (observer.has_reloaded && tables.indexes().is_behind());
     }
 
@@ -107,7 +107,8 @@ impl Monitoring {
         let is_shown = || {
             peers.iter().all(|peer| peer.stream(replica).has_full_pass() || !peer.votes_in_reach())
         };
-        let is_complete = || votes && peers.have_quorum() && is_shown() && strong.has_caught_up();
+        let is_complete =
+            || votes && peers.have_quorum() && is_shown() && strong.log().has_caught_up();
         self.observer.is_catching_up = is_lost || (self.observer.is_catching_up && !is_complete());
     }
 }

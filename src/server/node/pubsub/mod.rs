@@ -60,7 +60,8 @@ impl Listeners {
         strong: &mut Engine,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        let done = self.subscribers.begin((caller, until), wish, strong.subscriptions_mut(), reply);
+        let done =
+            self.subscribers.begin((caller, until), wish, &mut strong.feeds.subscriptions, reply);
         self.on_changed(strong);
         done
     }
@@ -73,8 +74,8 @@ impl Listeners {
         requests: &Stored,
         strong: &mut Engine,
     ) -> bool {
-        let requests = (requests, strong.is_sharded());
-        let waits = self.subscribers.announce(caller, requests, strong.subscriptions_mut());
+        let requests = (requests, strong.shard.is_one_of_several());
+        let waits = self.subscribers.announce(caller, requests, &mut strong.feeds.subscriptions);
         self.on_changed(strong);
         waits
     }
@@ -86,8 +87,9 @@ impl Listeners {
         requests: (&Stored, Style),
         strong: &mut Engine,
     ) -> Stored {
-        let for_leader = self.subscribers.begin_transaction(exec, strong.events().origin, requests);
-        self.subscribers.expect_names(exec.0.link, requests.0, strong.subscriptions_mut());
+        let for_leader =
+            self.subscribers.begin_transaction(exec, strong.feeds.events.origin, requests);
+        self.subscribers.expect_names(exec.0.link, requests.0, &mut strong.feeds.subscriptions);
         self.on_changed(strong);
         for_leader
     }
@@ -97,7 +99,7 @@ impl Listeners {
         if self.subscribers.is_announced(link) {
             strong.request_turn();
         }
-        let held = self.subscribers.end_transaction(link, strong.subscriptions_mut());
+        let held = self.subscribers.end_transaction(link, &mut strong.feeds.subscriptions);
         self.on_changed(strong);
         held
     }
@@ -110,14 +112,14 @@ impl Listeners {
         strong: &mut Engine,
         table: &mut Connections,
     ) {
-        self.trackers.set(caller, (options, strong.is_sharded()), table);
+        self.trackers.set(caller, (options, strong.shard.is_one_of_several()), table);
         self.on_changed(strong);
     }
 
     /// Drops the subscriptions and tracking of a connection that is closed or reset.
     pub(crate) fn forget(&mut self, link: LinkId, strong: &mut Engine) {
         if self.is_on() {
-            self.subscribers.forget(link, strong.subscriptions_mut());
+            self.subscribers.forget(link, &mut strong.feeds.subscriptions);
             self.trackers.forget(link);
             self.on_changed(strong);
         }
@@ -130,7 +132,7 @@ impl Listeners {
         strong: &mut Engine,
         table: &mut Connections,
     ) {
-        self.subscribers.close_forbidden(now, strong.subscriptions_mut(), table);
+        self.subscribers.close_forbidden(now, &mut strong.feeds.subscriptions, table);
         self.on_changed(strong);
     }
 
@@ -158,20 +160,20 @@ impl Listeners {
         tracked_max: usize,
         mut shards: Option<OtherShards<'_>>,
     ) {
-        let has_gap = strong.events_mut().poll_gap() && !planted(Mutant::SilentGap);
+        let has_gap = strong.feeds.events.poll_gap() && !planted(Mutant::SilentGap);
 
-        self.gives_up_at =
-            (!strong.follows_log()).then(|| self.gives_up_at.unwrap_or(now.mono + timing.request));
+        self.gives_up_at = (!strong.log().follows_log())
+            .then(|| self.gives_up_at.unwrap_or(now.mono + timing.request));
         let is_cut_off = self.gives_up_at.is_some_and(|at| at <= now.mono);
         if has_gap || is_cut_off {
-            self.subscribers.close_all(now, strong.subscriptions_mut(), table);
+            self.subscribers.close_all(now, &mut strong.feeds.subscriptions, table);
             self.trackers.on_gap(strong, table);
             self.gives_up_at =
                 self.gives_up_at.map(|at| if is_cut_off { Instant::FAR } else { at });
         }
         if has_gap && self.subscribers.has_unconfirmed() {
             // The skipped entries may include the note that a new subscriber waits for. A later note confirms it too.
-            strong.subscriptions_mut().number();
+            strong.feeds.subscriptions.number();
             strong.request_turn();
         }
         if let Some(OtherShards { me, incoming, caches, owners }) = &mut shards {
@@ -181,16 +183,16 @@ impl Listeners {
         }
         self.hand_out(now, timing, strong, table, shards.map(|shards| shards.incoming));
         let is_due = self.subscribers.next_timer().is_some_and(|at| at <= now.mono);
-        if is_due && strong.is_progressing(now.mono) {
+        if is_due && strong.sessions.deadlines.is_progressing(now.mono, timing) {
             self.subscribers.put_off(now.mono + timing.request);
         } else if is_due {
             // The deadline is checked again soon, because it moves closer if the majority is lost.
-            let until = strong.earliest_deadline().min(now.mono + timing.heartbeat);
-            self.subscribers.put_off_unconfirmed(until);
+            let earliest = strong.sessions.deadlines.of(Instant::ZERO, timing);
+            self.subscribers.put_off_unconfirmed(earliest.min(now.mono + timing.heartbeat));
         }
-        self.subscribers.end_overdue(now, strong.subscriptions_mut(), table);
+        self.subscribers.end_overdue(now, &mut strong.feeds.subscriptions, table);
         let until = now.mono + timing.request;
-        self.subscribers.watch_places((now, until), strong.subscriptions_mut(), table);
+        self.subscribers.watch_places((now, until), &mut strong.feeds.subscriptions, table);
         self.trackers.end_turn(tracked_max, strong, table);
         self.on_changed(strong);
     }
@@ -205,7 +207,8 @@ impl Listeners {
         table: &mut Connections,
         mut incoming: Option<&mut IncomingStreams>,
     ) {
-        let ((events, own), mut messages) = (strong.poll_events(), Vec::<Message<'_>>::new());
+        let ((events, own), mut messages) =
+            (strong.feeds.poll_events(&strong.replicator.log), Vec::<Message<'_>>::new());
         let (mut is_flushing, mut relayed) = (false, None);
         let me = incoming.as_ref().map_or(ShardId::FIRST, |incoming| incoming.me);
         let until = deadline(now, strong, timing);
@@ -225,7 +228,7 @@ impl Listeners {
                     self.trackers.on_change(&change, relayed.or(author), strong, table)
                 }
                 CommittedEvent::Subscribed(number) => {
-                    let counts = strong.subscriptions_mut();
+                    let counts = &mut strong.feeds.subscriptions;
                     self.subscribers.deliver(now, (me, me), &messages, counts, table);
                     messages.retain(|_| planted(Mutant::DeliversTwice));
                     self.subscribers.confirm(number, table);
@@ -239,10 +242,10 @@ impl Listeners {
                     relayed.into_iter().for_each(|link| self.trackers.track(link, key, None))
                 }
                 CommittedEvent::Subscribes(link, name) => {
-                    let counts = strong.subscriptions_mut();
+                    let counts = &mut strong.feeds.subscriptions;
                     self.subscribers.deliver(now, (me, me), &messages, counts, table);
                     messages.clear();
-                    let counts = strong.subscriptions_mut();
+                    let counts = &mut strong.feeds.subscriptions;
                     self.subscribers.carry_out((link, name), (me, until), counts, table);
                     strong.request_turn();
                 }
@@ -251,17 +254,17 @@ impl Listeners {
         if planted(Mutant::DeliversByChannel) {
             messages.sort_by_key(|message| message.channel);
         }
-        self.subscribers.deliver(now, (me, me), &messages, strong.subscriptions_mut(), table);
+        self.subscribers.deliver(now, (me, me), &messages, &mut strong.feeds.subscriptions, table);
         if let Some(IncomingStreams { merge, me, .. }) =
             incoming.filter(|incoming| incoming.merge.is_on())
         {
-            merge.on_reached(*me, strong.applied().index);
+            merge.on_reached(*me, strong.log().committed().index);
             self.subscribers.hand_out_merged((now, until), (*me, merge), strong, table);
         }
     }
 
     fn on_changed(&mut self, strong: &mut Engine) {
-        strong.events_mut().want(self.is_on(), self.trackers.wants_authors());
+        strong.feeds.events.want(self.is_on(), self.trackers.wants_authors());
         self.gives_up_at = self.gives_up_at.filter(|_| self.is_on());
     }
 }

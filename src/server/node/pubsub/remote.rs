@@ -34,7 +34,7 @@ impl Subscribers {
         table: &mut Connections,
     ) {
         let (counts, looks_at_all) =
-            (strong.subscriptions_mut(), std::mem::take(&mut incoming.outage.is_due));
+            (&mut strong.feeds.subscriptions, std::mem::take(&mut incoming.outage.is_due));
         if std::mem::take(&mut incoming.merge.has_gap) {
             self.close_all_merged(now, counts, table);
         }
@@ -62,7 +62,7 @@ impl Subscribers {
         while let Some(next) = merge.next(self.first_open()) {
             match next {
                 _ if std::mem::take(&mut merge.has_gap) => {
-                    self.close_all_merged(now, strong.subscriptions_mut(), table)
+                    self.close_all_merged(now, &mut strong.feeds.subscriptions, table)
                 }
                 Delivery::Confirm(number) => self.confirm(number, table),
                 Delivery::Deliver(shard, notes) => {
@@ -86,19 +86,19 @@ impl Subscribers {
                 messages.push(message);
                 continue;
             }
-            self.deliver(now, (shard, me), &messages, strong.subscriptions_mut(), table);
+            self.deliver(now, (shard, me), &messages, &mut strong.feeds.subscriptions, table);
             messages.clear();
             if let Some(released) = Released::decode(note) {
                 self.on_released(shard, released);
             } else if let Some(Listening::Subscribes(name)) = Listening::decode(note)
                 && let Some(link) = Address::link_in(name)
             {
-                let counts = strong.subscriptions_mut();
+                let counts = &mut strong.feeds.subscriptions;
                 self.carry_out((link, name), (shard, until), counts, table);
                 strong.request_turn();
             }
         }
-        self.deliver(now, (shard, me), &messages, strong.subscriptions_mut(), table);
+        self.deliver(now, (shard, me), &messages, &mut strong.feeds.subscriptions, table);
     }
 }
 
@@ -112,7 +112,7 @@ impl Trackers {
         strong: &mut Engine,
         table: &mut Connections,
     ) {
-        let mut unverified = BTreeSet::from_iter(strong.events_mut().take_relayed());
+        let mut unverified = BTreeSet::from_iter(strong.feeds.events.take_relayed());
         unverified.retain(|_| !planted(Mutant::TrustsRelayedReads));
         for LostInvalidations { clients, prefixes_after } in
             caches.hand_out(|notice| self.on_notice(notice, strong, table))

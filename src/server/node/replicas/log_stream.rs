@@ -67,7 +67,7 @@ impl LogStream {
 
     /// Notes whether there are entries to translate. Must be called before and after the work of each turn.
     pub(super) fn observe(&mut self, link: LinkId, strong: &Engine) {
-        self.has_entries = strong.is_tail_ready(link);
+        self.has_entries = strong.feeds.standbys.is_ready(link, strong.log());
     }
 
     /// Returns when there is something to translate or to send.
@@ -98,12 +98,12 @@ impl LogStream {
     ) {
         let mut done = self.output.len();
         while done < size && self.end.is_none() {
-            match strong.poll_tail(link) {
+            match strong.feeds.standbys.poll(link, &strong.replicator.log) {
                 Ok(Some((entry, at))) => {
                     done += entry.len() + ENTRY_COST;
                     self.add_entry(&entry, at);
                 }
-                Ok(None) if self.at == Some(strong.log_position()) => {
+                Ok(None) if self.at == Some(LogPosition::committed(strong.log())) => {
                     self.send_at = now + SEND_INTERVAL;
                     break;
                 }

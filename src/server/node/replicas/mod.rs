@@ -44,7 +44,7 @@ pub(crate) use offsets::{NO_STREAM, Stream};
 pub(crate) use replica::Request;
 use replica::{Replica, State};
 pub(crate) use source::Source;
-use strong::{CommittedEvent, Engine, StandbyLimits};
+use strong::{CommittedEvent, Engine, LogPosition, StandbyLimits};
 
 const NO_LEADER: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
 const TOO_LARGE: &str = "ERR the snapshot exceeds client-output-buffer-limit replica; raise that, or send \
@@ -114,7 +114,7 @@ impl Replicas {
         strong: &mut Engine,
     ) {
         let handshake = self.handshakes.remove(&link).unwrap_or_default();
-        let number = strong.subscriptions_mut().number();
+        let number = strong.feeds.subscriptions.number();
         self.attached.push(Replica::new(now, link, (request, handshake), number));
         self.turn_on(now, strong);
     }
@@ -134,7 +134,7 @@ impl Replicas {
         stream: Stream,
         strong: &mut Engine,
     ) {
-        self.offsets.add(caller, stream, strong.subscriptions_mut().number(), now + CUT_OFF_MAX);
+        self.offsets.add(caller, stream, strong.feeds.subscriptions.number(), now + CUT_OFF_MAX);
         self.turn_on(now, strong);
     }
 
@@ -221,8 +221,8 @@ impl Replicas {
 
     /// Returns the size of the entries that were committed in this turn.
     fn follow_log(&mut self, source: &mut Source<'_>) -> usize {
-        let Some((events, own)) = source.strong.poll_for_replicas().filter(|_| source.may_serve)
-        else {
+        let polled = source.strong.feeds.poll_for_replicas(&source.strong.replicator.log);
+        let Some((events, own)) = polled.filter(|_| source.may_serve) else {
             self.backlog = None;
             let warning = "replica closed: this node can't continue its stream";
             self.close_if(|_| true, warning, source);
@@ -242,7 +242,7 @@ impl Replicas {
             });
             numbers.max().unwrap_or(0)
         });
-        let (backlog, end) = (self.backlog.as_ref(), source.strong.log_position());
+        let (backlog, end) = (self.backlog.as_ref(), LogPosition::committed(source.strong.log()));
         self.offsets.answer(
             |number| number <= *logged || planted(Mutant::LagPassesForCurrent),
             backlog,
@@ -259,7 +259,7 @@ impl Replicas {
 
     /// Ends the replicas that would wait for writes which this node does not get, or can't apply those that it has.
     fn close_unserved(&mut self, now: Instant, source: &mut Source<'_>) {
-        if source.strong.follows_log() {
+        if source.strong.log().follows_log() {
             self.led_at = now;
         }
         for replica in &mut self.attached {
@@ -267,7 +267,7 @@ impl Replicas {
             let is_announced = matches!(replica.state, State::Announced(_));
             let knows_shards = client.connection.speaks_cluster()
                 || matches!(replica.request, Request::Standby(_));
-            if source.strong.is_sharded() && !knows_shards {
+            if source.strong.shard.is_one_of_several() && !knows_shards {
                 let warning = "replica closed: the cluster has got several shards";
                 replica.close(warning, source.tables, source.table);
             } else if let (Some(backlog), Some(offset)) = (&self.backlog, replica.offset)
@@ -363,7 +363,10 @@ impl Replicas {
         let standbys = || self.attached.iter().filter(|replica| replica.wants_log());
         let has_standby = standbys().next().is_some();
         let translates = self.backlog.is_some() || self.attached.iter().any(Replica::wants_backlog);
-        strong.set_replicas(self.is_on, translates, has_standby);
-        strong.retain_tails(|link| standbys().any(|replica| replica.link == link));
+        let log = &mut strong.replicator.log;
+        if strong.feeds.set_replicas(self.is_on, translates, has_standby, log) {
+            strong.request_turn();
+        }
+        strong.feeds.standbys.retain(|link| standbys().any(|replica| replica.link == link));
     }
 }

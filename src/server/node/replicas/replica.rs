@@ -19,7 +19,7 @@ use data::{
     export::{FileOptions, RdbWriter},
     store::strong::Tables,
 };
-use strong::Engine;
+use strong::{Engine, LogPosition};
 
 /// How long a replica may read nothing of its snapshot, or send no acknowledgement: Redis' `repl-timeout`.
 const SILENCE_MAX: Millis = Millis(60_000);
@@ -125,7 +125,7 @@ impl Replica {
             && let Some(from) = stream.at
             && self.wants_stream()
         {
-            strong.open_tail(self.link, from);
+            strong.feeds.standbys.open(self.link, from, &strong.replicator.log);
             (self.state, self.acknowledged) = (State::Searching, from.entry.index.0);
         }
         if let (Request::Psync(Some((id, offset))), Some(backlog)) = (&self.request, backlog)
@@ -149,14 +149,14 @@ impl Replica {
         source: &mut Source<'_>,
     ) {
         let Source { strong, tables, table, rng, .. } = source;
-        let snapshot = strong.begin_committed_snapshot(tables);
+        let snapshot = strong.replicator.log.begin_committed_snapshot(tables);
         tracing::info!(link = self.link.0, "a replica gets a snapshot");
         let position = backlog.as_mut().map(|backlog| (backlog.id.clone(), backlog.join()));
         self.offset = position.as_ref().map(|(_, offset)| *offset);
         if let Request::Standby(stream) = &mut self.request {
-            let (id, at) = (stream.id, strong.log_position());
+            let (id, at) = (stream.id, LogPosition::committed(strong.log()));
             stream.at = Some(at);
-            strong.open_tail(self.link, at);
+            strong.feeds.standbys.open(self.link, at, &strong.replicator.log);
             self.say(&format!("+FULLRESYNC {id} {}\r\n", position_words(at).join(" ")), table);
         } else if matches!(self.request, Request::Psync(_)) {
             let (id, offset) = position.clone().unwrap_or_else(|| (random_id(rng), 0));

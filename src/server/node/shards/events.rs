@@ -117,7 +117,7 @@ impl Shards {
         self.origins.remove(origin).into_iter().for_each(|link| _ = self.links.remove(link));
         self.outgoing.forget(origin, strong);
         self.library_sync.forget(origin);
-        strong.handle_origin_closed(origin, tables);
+        strong.shards().handle_origin_closed(origin, tables);
     }
 
     /// Handles a link that has closed, or has no more input. With `closes` the driver has yet to close it.
@@ -230,7 +230,7 @@ impl Shards {
     ) -> Option<()> {
         let AcceptedLink { cluster, is_greeted, shard, .. } = *self.origins.get(origin)?;
         let is_own =
-            strong.committed_shard_state().is_some_and(|own| own.assignment.cluster == cluster);
+            strong.shard.committed_state().is_some_and(|own| own.assignment.cluster == cluster);
 
         match question {
             Question::Keepalive => self.greet_origin(origin, is_own),
@@ -255,16 +255,16 @@ impl Shards {
                 self.survey.on_count(count);
                 self.needs_update = true;
             }
-            Question::EndWait { number } => strong.handle_relayed_unblock(origin, number, tables),
+            Question::EndWait { number } => strong.shards().unblock_relayed(origin, number, tables),
             Question::Kill { id, options } => {
                 self.kill_mail.push(KillMail::Question { origin, id, options: options.into() });
             }
             Question::Details => self.origins.on_details_wanted(origin),
             Question::Levels(question) => self.mail.push(Mail::Question(origin, question)),
             Question::Libraries => self.library_sync.on_question(origin),
-            Question::Gone { number } => strong.handle_relayed_cancel(origin, number, tables),
+            Question::Gone { number } => strong.shards().cancel_relayed(origin, number, tables),
             Question::Inquire { term, number, since } => {
-                strong.handle_inquiry((origin, term, number), since, tables)
+                strong.shards().handle_inquiry((origin, term, number), since, tables)
             }
             Question::PubSub(PubSubRequest::Listen { term, since, number, counts }) => {
                 self.outgoing.on_listen((origin, term), since, (number, counts), strong)?
@@ -275,16 +275,19 @@ impl Shards {
                 }
             }
             Question::PubSub(PubSubRequest::Track(term, interest)) => {
-                strong.handle_interest((origin, term), interest)
+                strong.shards().handle_interest((origin, term), interest)
             }
             Question::PubSub(PubSubRequest::Tracks) => {
                 self.origins.send(origin, &Answer::PubSub(PubSubResponse::Tracks))
             }
             Question::Relay { term, number, wait, requests } => {
-                strong.handle_relayed(now, (origin, term, number), wait, requests).then_some(())?;
+                strong
+                    .shards()
+                    .handle_relayed(now, (origin, term, number), wait, requests)
+                    .then_some(())?;
             }
             Question::Transfer { term, transfer } => {
-                strong.handle_transfer((origin, term), transfer, tables)
+                strong.shards().handle_transfer((origin, term), transfer, tables)
             }
         }
         Some(())
@@ -364,7 +367,7 @@ impl Shards {
             }
             Answer::TargetAssignment(assignment) => self.on_assignment(now, &assignment),
             Answer::Response(attempt, Response::Moved(progress)) => {
-                strong.handle_move_progress(now, (shard, attempt), progress)
+                strong.shards().handle_move_progress(now, (shard, attempt), progress)
             }
             Answer::Response(number, response) => shard_link.on_response(number, response),
         }

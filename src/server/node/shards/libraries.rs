@@ -67,8 +67,8 @@ impl LibrarySync {
     /// Returns the stamps of this shard, if this node leads it and the libraries have ever changed.
     fn own_stamps(&self, strong: &Engine, tables: &Tables) -> Option<Stamps> {
         let logged = Some(tables.libraries().stamp).filter(|stamp| *stamp != Version::NONE)?;
-        strong.serving_term().and_then(|_| strong.committed_shard_state())?;
-        let is_committed = strong.has_committed_libraries(tables);
+        strong.serving_term().and_then(|_| strong.shard.committed_state())?;
+        let is_committed = strong.log().has_committed_libraries(tables);
         let committed = if is_committed { logged } else { self.reported.committed };
         Some(Stamps { logged, committed, assignment: tables.shard_state()?.assignment.number })
     }
@@ -102,7 +102,7 @@ impl LibrarySync {
         strong: &mut Engine,
         turn: &mut Turn<'_>,
     ) -> bool {
-        self.received.take_if(|copy| strong.copy_libraries(turn, copy));
+        self.received.take_if(|copy| strong.writer(turn).copy_libraries(copy));
         let link_to = |shard| shard_links.get(&shard).and_then(ShardLink::link_number);
         let is_awaited =
             self.asked.is_some_and(|(to, link)| shard_links.has_leader(to) && link_to(to) == link);

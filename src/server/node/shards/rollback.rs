@@ -161,7 +161,7 @@ impl Shards {
     /// this node.
     pub(crate) fn review(&mut self, own: &State, strong: &mut Engine, turn: &mut Turn<'_>) {
         let (now, mut has_orphans) = (turn.now.mono, None);
-        strong.review_shard_state(turn, |shard_state, certainty| {
+        strong.writer(turn).review_shard_state(|shard_state, certainty| {
             let accepted = self.review.accepted.take();
             self.review.is_due = false;
             let Some(shard_state) = shard_state else {
@@ -196,7 +196,7 @@ impl Shards {
                 }
             }
         });
-        has_orphans.into_iter().for_each(|has_orphans| strong.set_orphans(has_orphans));
+        has_orphans.into_iter().for_each(|has_orphans| strong.shard.has_orphans = has_orphans);
     }
 
     /// Returns the first shard state for a cluster that has forgotten that it is a shard, based on the last reminder.

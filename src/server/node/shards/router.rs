@@ -115,13 +115,15 @@ impl Router {
         let (now, Some(pending)) = (routing.now, self.pending.get_mut(&client)) else { return };
         if let Some(Response::Blocked(saved)) = &response {
             pending.since = None;
-            return strong.handle_routed_block(now, client, Some(saved));
-        } else if strong.is_blocked(client) {
+            return strong.sessions.on_routed_block(now, client, Some(saved));
+        } else if strong.sessions.is_blocked(client) {
             pending.since = Some(now);
             self.due_at = Earliest::of(self.due_at, Some(now + routing.timing.request));
-            strong.handle_routed_block(now, client, None);
+            strong.sessions.on_routed_block(now, client, None);
         }
-        let Some((response, routed)) = response.zip(strong.routed(client, now)) else { return };
+        let Some((response, routed)) = response.zip(strong.sessions.routed(client, now)) else {
+            return;
+        };
         let Some(part) = pending.scatter.take_part(shard, number) else { return };
         let (writes, reads) = part.writes_and_reads(&routed.batch.requests);
         let is_answered = if let Response::Replies(replies) = response {
@@ -143,10 +145,10 @@ impl Router {
         }
         if is_answered && writes && shard != routing.me {
             let spread = routing.shard_links.state(shard).map(|state| state.role.spread);
-            strong.handle_routed_write(client, spread.unwrap_or_default());
+            strong.sessions.on_routed_write(client, spread.unwrap_or_default());
         }
         if is_answered && reads && !part.is_tracked {
-            strong.events_mut().on_relayed(client);
+            strong.feeds.events.on_relayed(client);
         }
         let is_round_over = pending.scatter.parts.is_empty();
         if pending.has_progress && (is_round_over || planted(Mutant::OverlapsRounds)) {
@@ -160,7 +162,7 @@ impl Router {
 
     /// Returns the next client for which [`Router::begin_round`] is due.
     pub(super) fn poll_runnable(&mut self, strong: &mut Engine) -> Option<LinkId> {
-        self.runnable.pop_front().or_else(|| strong.poll_routed())
+        self.runnable.pop_front().or_else(|| strong.sessions.poll_routed())
     }
 
     /// Ends a client's attempt if it has replies, and otherwise starts its next round, unless one is in progress.
@@ -172,7 +174,9 @@ impl Router {
         reached: LocalAddress<'_>,
         merging: &mut Merging<'_>,
     ) -> Round {
-        let Some(routed) = strong.routed(client, routing.now) else { return Round::Nothing };
+        let Some(routed) = strong.sessions.routed(client, routing.now) else {
+            return Round::Nothing;
+        };
         let requests = &routed.batch.requests;
         let started_at = *self.started_at.get_or_insert(routing.now);
         let pending = self.pending.entry(client).or_insert_with(|| Pending {
@@ -223,7 +227,7 @@ impl Router {
         merging: &mut Merging<'_>,
     ) {
         let (Some(pending), Some(routed)) =
-            (self.pending.get_mut(&client), strong.routed(client, routing.now))
+            (self.pending.get_mut(&client), strong.sessions.routed(client, routing.now))
         else {
             return;
         };
@@ -244,7 +248,7 @@ impl Router {
         if !has_more {
             self.pending.remove(&client);
         }
-        strong.handle_routed_replies(
+        strong.sessions.on_routed_replies(
             now,
             client,
             replies,
@@ -266,7 +270,8 @@ impl Router {
             return cancelled;
         }
         for (client, pending) in &mut self.pending {
-            let (Some(since), Some(routed)) = (pending.since, strong.routed(*client, now)) else {
+            let (Some(since), Some(routed)) = (pending.since, strong.sessions.routed(*client, now))
+            else {
                 continue;
             };
             let shard_links = pending

@@ -144,7 +144,7 @@ pub(crate) struct OtherShards<'a> {
 
 impl LocalStatus<'_> {
     pub(super) fn role(&self, strong: &Engine) -> Role {
-        let (shard_state, leader) = (strong.committed_shard_state(), strong.raft().leader());
+        let (shard_state, leader) = (strong.shard.committed_state(), strong.raft().leader());
         Role {
             cluster: shard_state.map_or(0, |shard_state| shard_state.assignment.cluster),
             shard: shard_state.map_or(ShardId::FIRST, |shard_state| shard_state.me),
@@ -179,8 +179,9 @@ impl LocalStatus<'_> {
         let open = members
             .ids()
             .filter(|member| directory.client_port(*member, Mode::Cluster, members).is_some());
-        let (reached, others): (Vec<_>, Vec<_>) = open
-            .partition(|member| *member == members.me() || strong.connected().contains(*member));
+        let (reached, others): (Vec<_>, Vec<_>) = open.partition(|member| {
+            *member == members.me() || strong.replicator.connected().contains(*member)
+        });
         let contact = |member: &NodeId| directory.contact(*member, Mode::Cluster, members);
         ClusterPorts {
             id: members.cluster_id(),
@@ -198,13 +199,13 @@ impl LocalStatus<'_> {
     pub(super) fn state(&self, role: Role, strong: &Engine) -> State {
         State {
             role,
-            committed: strong.applied().index,
+            committed: strong.log().committed().index,
             members: self.members.addresses().cloned().collect(),
             cluster_ports: self.cluster_ports(strong),
             keys: self.keys,
             bytes: self.bytes,
             memory_max: self.memory_max,
-            all_are_strong: strong.all_are_strong(),
+            all_are_strong: strong.log().all_are_strong,
 
             obstacle: strong.obstacle().or(self.obstacle),
         }

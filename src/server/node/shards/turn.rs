@@ -88,7 +88,7 @@ impl Shards {
         strong: &mut Engine,
         turn: &mut Turn<'_>,
     ) {
-        let in_reach = strong.connected().with(Votes::from_iter(strong.raft().leader()));
+        let in_reach = strong.replicator.connected().with(Votes::from_iter(strong.raft().leader()));
         let planner = Planner {
             now: turn.now.mono,
             was_busy_lately: turn.now.mono < self.busy_at + self.timing.request,
@@ -112,7 +112,7 @@ impl Shards {
             .take()
             .filter(may_join)
             .map(|(id, assignment)| ShardState::new(id, turn.rng.bits(), assignment));
-        strong.change_shard_state(turn, |shard_state| {
+        strong.writer(turn).change_shard_state(|shard_state| {
             let Some(shard_state) = shard_state else { return joined };
             if let Some(again) = joined.filter(|next| may_join_again(shard_state, &next.assignment))
             {
@@ -149,7 +149,7 @@ impl Shards {
                 }
                 LinkEvent::Dial => self.actions.push_back(Action::Dial(Target::Shard(shard))),
                 LinkEvent::Reach(is_in_reach) => {
-                    strong.handle_shard_reachable(shard, is_in_reach);
+                    strong.shards().handle_shard_reachable(shard, is_in_reach);
                     self.incoming.on_reach(shard);
                     self.caches.on_reach(shard, is_in_reach);
                     self.router.retry_stalled();
@@ -173,7 +173,7 @@ impl Shards {
         strong: &mut Engine,
         merging: &mut Merging<'_>,
     ) {
-        if let Some(shard_state) = strong.committed_shard_state()
+        if let Some(shard_state) = strong.shard.committed_state()
             && self.shard_state.as_ref().is_none_or(|known| !Arc::ptr_eq(known, shard_state))
         {
             self.shard_state = Some(Arc::clone(shard_state));
@@ -190,14 +190,14 @@ impl Shards {
             self.is_dirty = true;
         }
         self.outgoing.run((now, &self.timing), strong, &mut self.origins);
-        self.is_dirty |= self.incoming.is_due(now, strong.subscriptions());
+        self.is_dirty |= self.incoming.is_due(now, &strong.feeds.subscriptions);
         self.is_dirty |= self.caches.is_due(local_status.trackers);
-        if !strong.events().is_wanted() {
-            self.incoming.drop_messages(strong.subscriptions());
+        if !strong.feeds.events.is_wanted() {
+            self.incoming.drop_messages(&strong.feeds.subscriptions);
         }
         self.library_sync.answer(&mut self.origins, strong, merging.tables);
         self.answer_origins(local_status, strong);
-        while let Some((shard, transfer)) = strong.poll_transfer() {
+        while let Some((shard, transfer)) = strong.shard.transfers.pop_front() {
             if let Some(shard_link) = self.shard_links.get_mut(&shard)
                 && let Some(term) = shard_link.term()
             {
@@ -209,13 +209,13 @@ impl Shards {
             .into_iter()
             .flatten()
             .any(|due| due <= now);
-        if std::mem::take(&mut self.is_dirty) || is_due || strong.has_routed() {
+        if std::mem::take(&mut self.is_dirty) || is_due || strong.sessions.has_routed() {
             self.run_shard_links(now, (local_status, reached), strong, merging);
         }
     }
 
     fn answer_origins(&mut self, local_status: LocalStatus<'_>, strong: &mut Engine) {
-        while let Some((origin, number, response)) = strong.poll_response() {
+        while let Some((origin, number, response)) = strong.shards().poll_response() {
             self.origins.send(origin, &Answer::Response(number, response));
         }
         self.origins.send_updates(local_status.role(strong), self.shard_state.as_ref(), |role| {
@@ -233,13 +233,14 @@ impl Shards {
     ) {
         if std::mem::take(&mut self.needs_list)
             || self.needs_update
-            || (self.shard_links.is_empty() && strong.has_routed())
+            || (self.shard_links.is_empty() && strong.sessions.has_routed())
         {
             self.list_shard_links(now, local_status, strong);
         }
         self.shard_links.run_timers(now, &self.timing);
         self.take_events(now, strong);
-        self.incoming.run((now, &self.timing), &mut self.shard_links, strong.subscriptions_mut());
+        let subscriptions = &mut strong.feeds.subscriptions;
+        self.incoming.run((now, &self.timing), &mut self.shard_links, subscriptions);
         self.caches.run(self.me(), &mut self.shard_links, local_status.trackers);
         self.run_router(now, reached, local_status.trackers, strong, merging);
         // Run the timers again, because a shard link with pending requests pings more often.
@@ -264,7 +265,8 @@ impl Shards {
             match self.router.begin_round(routing, strong, client, reached, merging) {
                 Round::Nothing => {}
                 Round::Parts(parts) => {
-                    let (me, Some(routed)) = (self.me(), strong.routed(client, now)) else {
+                    let (me, Some(routed)) = (self.me(), strong.sessions.routed(client, now))
+                    else {
                         continue;
                     };
                     let has_reader = routed.batch.requests.context.reader.is_some();
@@ -304,10 +306,10 @@ impl Shards {
     /// Keeps one shard link for each shard of the assignment, unless the first shard is alone and nothing is left to
     /// relay.
     fn list_shard_links(&mut self, now: Instant, local_status: LocalStatus<'_>, strong: &Engine) {
-        let has_routed = strong.has_routed();
+        let has_routed = strong.sessions.has_routed();
         let (me, Some(assignment)) = (self.me(), &self.assignment) else { return };
         self.incoming.set_own_id(now, me, &mut self.shard_links);
-        self.incoming.list(assignment, &self.owners, strong.subscriptions());
+        self.incoming.list(assignment, &self.owners, &strong.feeds.subscriptions);
         let is_needed = assignment.shards.len() > 1
             || me != ShardId::FIRST
             || has_routed

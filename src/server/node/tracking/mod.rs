@@ -34,7 +34,7 @@ use data::{
     messages,
     store::strong::{Change, StrongDb},
 };
-use strong::{Engine, Moment, Notice, Served};
+use strong::{Engine, Moment, Notice, Served, Session};
 
 /// Maximum bytes of tracked keys, counting `ITEM_COST` more for each reader of each key. Beyond that some keys are
 /// invalidated.
@@ -316,8 +316,9 @@ impl Trackers {
         let before = readers.len();
         readers.retain(|Reader { link, number, since }| {
             let tracks = self.clients.get(link).is_some_and(|of| of.number == *number);
-            let knows = Some(*link) == spared
-                || since.zip(change).is_some_and(|(since, at)| strong.shows(*link, since, at));
+            let shows =
+                |(since, at)| strong.sessions.get(*link).is_some_and(|it| it.shows(since, at));
+            let knows = Some(*link) == spared || since.zip(change).is_some_and(shows);
             if tracks && !knows {
                 self.send_invalidation(*link, Some(&[&key]), strong, table);
             }
@@ -355,7 +356,9 @@ impl Trackers {
                 return;
             }
             // The invalidation is also sent at once if an earlier request could delay it for long.
-            if strong.may_wait_long(to) || planted(Mutant::InvalidatesEarly) {
+            if strong.sessions.get(to).is_some_and(Session::may_wait_long)
+                || planted(Mutant::InvalidatesEarly)
+            {
                 connection.push_message(copied.in_style(style));
             }
             if !planted(Mutant::InvalidatesEarly) {

@@ -25,7 +25,7 @@ use net::{
     wire::{Frame, FrameStep},
 };
 use quorate_strong::{
-    After, BlockProgress, Engine, OriginId, Outcome, Response, Submission, Ticket, Turn,
+    After, BlockProgress, Engine, OriginId, Outcome, Replicator, Response, Submission, Ticket, Turn,
 };
 
 /// The node of another shard that relays requests.
@@ -111,7 +111,7 @@ impl Cluster {
 
     pub(crate) fn leader(&self) -> usize {
         (0..SIZE)
-            .find(|at| Some(*at) != self.isolated && self.engine(*at).takes_writes())
+            .find(|at| Some(*at) != self.isolated && self.engine(*at).log().takes_writes())
             .expect("a valid test cluster")
     }
 
@@ -124,25 +124,26 @@ impl Cluster {
     pub(crate) fn isolate(&mut self, member: Option<usize>) {
         if let Some(old) = std::mem::replace(&mut self.isolated, member) {
             for other in (0..SIZE).filter(|other| *other != old) {
-                self.members[old].engine.handle_disconnected(NodeId(other as u16));
-                self.members[other].engine.handle_disconnected(NodeId(old as u16));
+                self.members[old].engine.replicator.handle_disconnected(NodeId(other as u16));
+                self.members[other].engine.replicator.handle_disconnected(NodeId(old as u16));
             }
         }
     }
 
     /// Shuts a member down cleanly, and restarts it from the log on its disk.
     pub(crate) fn restart(&mut self, at: usize) {
-        self.members[at].engine.write_all();
+        self.members[at].engine.replicator.disk.write_all();
         self.run(2);
         let Member { engine, disk, .. } = std::mem::replace(&mut self.members[at], Member::new(at));
         let (member, mut rest) = (&mut self.members[at], &disk[..]);
         while let Some(log::Entry::Strong(part)) =
             log::Entry::split_first(&mut rest).expect("a valid test cluster")
         {
-            member.engine.recover(part, &mut member.tables);
+            let Replicator { disk, log, .. } = &mut member.engine.replicator;
+            disk.recover(part, log, &mut member.tables);
         }
         member.disk = disk;
-        self.with(at, |next, turn| next.start(turn, engine.incarnation() + 1));
+        self.with(at, |next, turn| next.start(turn, engine.log().incarnation + 1));
     }
 
     /// Submits a pipeline, whose requests are separated by semicolons.
@@ -162,7 +163,7 @@ impl Cluster {
                 ticket: Ticket(0),
                 after: After::Nothing,
             };
-            self.members[at].engine.submit(self.now.mono, LinkId(client), &request);
+            self.members[at].engine.sessions.submit(self.now.mono, LinkId(client), &request);
         }
     }
 
@@ -179,9 +180,10 @@ impl Cluster {
             saved: None,
         });
         let engine = &mut self.members[at].engine;
-        assert!(engine.handle_relayed(
+        let term = engine.raft().term();
+        assert!(engine.shards().handle_relayed(
             self.now.mono,
-            (ORIGIN, engine.raft().term(), number),
+            (ORIGIN, term, number),
             block,
             &bytes
         ));
@@ -267,7 +269,7 @@ impl Cluster {
         for other in (0..SIZE).filter(|other| *other != at) {
             let (id, is_up) = (NodeId(other as u16), self.is_up(at, other));
             let engine = &mut self.members[at].engine;
-            if is_up && !engine.connected().contains(id) {
+            if is_up && !engine.replicator.connected().contains(id) {
                 engine.handle_connected(id);
             }
         }
@@ -277,33 +279,34 @@ impl Cluster {
         let Member { engine, tables, written_at, .. } = &mut self.members[at];
         let is_idle = *written_at <= self.now.mono;
         if is_idle {
-            engine.handle_written(self.now.mono, &mut self.rng);
+            let Replicator { disk, log, .. } = &mut engine.replicator;
+            disk.on_written(self.now.mono, log, &mut self.rng);
         }
         if engine.imports() {
             engine.import_next(&Store::new(SLOTS, 1, 1), tables.version(), &mut self.rng);
         }
         self.with(at, Engine::end_turn);
         let Member { engine, disk, written_at, .. } = &mut self.members[at];
-        if is_idle && engine.has_unwritten() {
-            engine.poll_write(usize::MAX, u64::MAX, disk);
+        if is_idle && engine.replicator.has_unwritten() {
+            engine.replicator.poll_write(None, usize::MAX, u64::MAX, disk);
             *written_at = self.now.mono + Millis(1 + self.sync_time);
         }
-        while let Some((client, _, replies, outcome)) = engine.poll_finished() {
+        while let Some((client, _, replies, outcome)) = engine.sessions.poll_finished() {
             self.replies.entry((at, client)).or_default().push_str(&match outcome {
                 Outcome::Answered => text_of(replies),
                 Outcome::Failed { is_in_doubt: true, .. } => "in doubt ".to_owned(),
                 Outcome::Failed { is_in_doubt: false, .. } => "refused ".to_owned(),
             });
-            engine.handle_delivered(self.now.mono, client, false);
+            engine.sessions.on_delivered(self.now.mono, client, false);
         }
-        while let Some((_, number, response)) = engine.poll_response() {
+        while let Some((_, number, response)) = engine.shards().poll_response() {
             self.responses.insert(number, response);
         }
     }
 
     fn send_frames(&mut self, from: usize) {
         let due = self.now.mono + Millis(self.delay);
-        self.members[from].engine.poll_frames(|to, is_answer, bytes| {
+        self.members[from].engine.replicator.post.poll_frames(|to, is_answer, bytes| {
             self.in_transit.push_back(Frames { due, from, to, is_answer, bytes: bytes.clone() });
         });
     }

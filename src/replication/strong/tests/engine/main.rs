@@ -93,7 +93,7 @@ fn blocked_clients_are_served_oldest_first_wherever_they_are() {
     cluster.run(20);
     cluster.submit(leader, 1, "BLPOP q 0");
     cluster.run(20);
-    assert_eq!([leader, follower].map(|at| cluster.engine(at).blocked_clients()), [1, 1]);
+    assert_eq!([leader, follower].map(|at| cluster.engine(at).sessions.blocked_count()), [1, 1]);
 
     // The blocked clients come before the next request of the pipeline.
     cluster.submit(follower, 2, "RPUSH q a b c d;LPOP q");
@@ -142,7 +142,8 @@ fn without_a_majority_a_logged_write_is_in_doubt_and_a_later_one_is_refused() {
 fn the_next_leader_knows_the_replies_to_a_relayed_write() {
     let mut cluster = Cluster::new();
     let old = cluster.leader();
-    let (term, since) = (cluster.engine(old).raft().term(), cluster.engine(old).applied().index);
+    let (term, since) =
+        (cluster.engine(old).raft().term(), cluster.engine(old).log().committed().index);
     cluster.relay(old, 1, "INCR n");
     cluster.run(50);
     assert_eq!(cluster.relayed_replies(1), ":1");
@@ -152,7 +153,7 @@ fn the_next_leader_knows_the_replies_to_a_relayed_write() {
     let next = cluster.leader();
     for number in [1, 2] {
         cluster.with(next, |engine, turn| {
-            engine.handle_inquiry((ORIGIN, term, number), since, turn.tables)
+            engine.shards().handle_inquiry((ORIGIN, term, number), since, turn.tables)
         });
     }
     cluster.run(50);
@@ -165,11 +166,11 @@ fn a_write_that_was_relayed_beyond_the_log_is_in_doubt_once_the_leader_is_confir
     let mut cluster = Cluster::new();
     let leader = cluster.leader();
     let (term, last) =
-        (cluster.engine(leader).raft().term(), cluster.engine(leader).applied().index);
+        (cluster.engine(leader).raft().term(), cluster.engine(leader).log().committed().index);
     let mut answer = |is_isolated: bool, term: Term, since: Index| {
         cluster.isolate(is_isolated.then_some(leader));
         cluster.with(leader, |engine, turn| {
-            engine.handle_inquiry((ORIGIN, term, 1), since, turn.tables)
+            engine.shards().handle_inquiry((ORIGIN, term, 1), since, turn.tables)
         });
         cluster.run(50);
         cluster.response(1)

@@ -41,7 +41,7 @@ pub(super) fn start(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -
 /// Starts a request, and counts it for HOTKEYS. A reply that comes later counts with its expected size.
 #[cold]
 fn start_sampled(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Done {
-    let clock = call.node.strong.hooks().clock;
+    let clock = call.node.strong.hooks.clock;
     let read_clock = || clock.map_or(0, |clock| clock());
     let (begun, size) = (read_clock(), reply.size());
     let done = start_unsampled(call, work, reply);
@@ -107,7 +107,7 @@ fn start_unsampled(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) ->
 
 /// Writes the reply to a request whose operations are all answered.
 pub(crate) fn finish(node: &mut Node, now: Now, Answered { caller, waiting, answers }: Answered) {
-    let clocks = (node.replica.wall_clock.shown_ms(now.mono), node.strong.hooks().clock);
+    let clocks = (node.replica.wall_clock.shown_ms(now.mono), node.strong.hooks.clock);
     let Node { clients, monitoring, capacity, .. } = node;
     clients.table.end_wait(now, caller, &mut monitoring.stats);
     let (work, db, since) = match &waiting {
@@ -159,7 +159,7 @@ fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> 
         let step = called.keys.first().map_or(1, |keys| keys.step);
         replica.store.prefetch(args.iter().skip(1).step_by(step).map(|key| (db, key)));
     }
-    let clocks = (replica.wall_clock.shown_ms(now.mono), strong.hooks().clock);
+    let clocks = (replica.wall_clock.shown_ms(now.mono), strong.hooks.clock);
     let traffic = &mut monitoring.stats.traffic;
     let usage = capacity.usage_view(now.mono, &monitoring.observer.settings);
     let records = &mut OnReplica {

@@ -179,7 +179,7 @@ impl Mover {
 
     /// Resets the state if the term has changed or the shard may serve nothing. Must be called first in a turn.
     pub(super) fn follow(&mut self, context: &LevelsContext<'_>, needs_update: bool) {
-        if self.is_outdated(context.strong) || context.strong.is_held() {
+        if self.is_outdated(context.strong) || context.strong.shard.is_held {
             *self = Self { term: context.strong.serving_term(), ..Self::default() };
         }
         self.is_settled &= !needs_update;

@@ -72,7 +72,7 @@ impl MoveParticipant {
         let participant = participant.get_or_insert_with(|| Self {
             moving: moving.clone(),
             since: now,
-            entry: context.strong.applied().index,
+            entry: context.strong.log().committed().index,
             first_task: context.quorum.next_number(),
             count: None,
             checks_at: now,
@@ -92,7 +92,8 @@ impl MoveParticipant {
 
     /// Whether this node will write no more keys of the moving slots, even after a restart.
     fn has_stopped(&self, context: &mut LevelsContext<'_>) -> bool {
-        let is_written = planted(Mutant::ForgetsFrozen) || context.strong.write_commit(self.entry);
+        let is_written =
+            planted(Mutant::ForgetsFrozen) || context.strong.raft_mut().write_commit(self.entry);
         let is_drained =
             context.quorum.has_ended_before(self.first_task) || planted(Mutant::TellsUndrained);
         is_written && is_drained

@@ -304,7 +304,7 @@ impl PendingRequests {
             return pending.left.push(item);
         }
         pending.has_progress = true;
-        let own = context.strong.is_forgotten().then(|| Rollback::OF_THIS_CLUSTER.to_owned());
+        let own = context.strong.shard.is_forgotten.then(|| Rollback::OF_THIS_CLUSTER.to_owned());
         let why =
             own.or_else(|| context.shards.rollback_cause(now, shard)).unwrap_or_else(|| why(shard));
         self.fail(&item, Refusal::new(why).reply(item.job.is_read()));

@@ -158,7 +158,7 @@ impl ServedPart {
                 let pattern = pattern.as_deref();
                 let scan =
                     Scan { cursor: *cursor, pattern, count: *count, nothing: false, user: None };
-                let meter = &Meter::new(&context.limits, context.strong.hooks().clock, None);
+                let meter = &Meter::new(&context.limits, context.strong.hooks.clock, None);
                 let (next, keys) = match scan.page(store, (db, end), wall_ms, meter) {
                     Ok(page) => page,
                     Err(exceeded) => {

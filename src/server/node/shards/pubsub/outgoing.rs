@@ -78,7 +78,7 @@ impl OutgoingStreams {
         let index = strong.raft().last().index;
         if let Some(since) = since {
             // A log that was restored may end before `since`. The listener will see that as a gap.
-            let read = if since <= index { since } else { strong.backlog().last };
+            let read = if since <= index { since } else { strong.shard.backlog.last };
             let listener = Listener {
                 read,
                 sent: read,
@@ -86,20 +86,20 @@ impl OutgoingStreams {
                 unsubscribed: Topics::default(),
             };
             self.listeners.insert(origin, listener);
-            strong.subscriptions_mut().forget_origin(origin);
+            strong.feeds.subscriptions.forget_origin(origin);
         }
         let Some(Listener { unconfirmed, unsubscribed, .. }) = self.listeners.get_mut(&origin)
         else {
             return Some(());
         };
-        strong.subscriptions_mut().on_origin_counts(origin, counts, |topic, name| {
+        strong.feeds.subscriptions.on_origin_counts(origin, counts, |topic, name| {
             unsubscribed.of_mut(topic).insert(name.into(), number);
         })?;
         unconfirmed.truncate(UNCONFIRMED_MAX - 1);
         unconfirmed.push_back(SubscriptionChange {
             number,
             index,
-            round: strong.confirm_leadership(),
+            round: strong.raft_mut().confirm(),
         });
         self.has_unconfirmed = true;
         Some(())
@@ -108,7 +108,7 @@ impl OutgoingStreams {
     /// Removes a listener whose link has closed.
     pub(in crate::shards) fn forget(&mut self, origin: OriginId, strong: &mut Engine) {
         self.listeners.remove(&origin);
-        strong.subscriptions_mut().forget_origin(origin);
+        strong.feeds.subscriptions.forget_origin(origin);
     }
 
     /// Whether a listener that is behind has room on its link for more.
@@ -125,7 +125,7 @@ impl OutgoingStreams {
     ) {
         self.follow_term(strong);
         self.notify(strong, origins);
-        let seen = (strong.backlog().newest(), strong.backlog().last_release);
+        let seen = (strong.shard.backlog.newest(), strong.shard.backlog.last_release);
         // The next leader may have just joined or restarted, and then can't resume a stream at an older entry.
         let sends_progress = self.progress_at <= now || strong.raft().is_transferring();
         if seen == self.seen && !sends_progress && !self.has_unconfirmed && self.behind.is_empty() {
@@ -146,9 +146,9 @@ impl OutgoingStreams {
     #[inline]
     fn notify(&mut self, strong: &mut Engine, origins: &mut Origins) {
         self.unnotified.clear();
-        self.unnotified.extend(strong.unnotified());
+        self.unnotified.extend(strong.shards().unnotified());
         self.unnotified.retain(|origin| {
-            let taken = has_room(*origin, origins).then(|| strong.poll_notices(*origin));
+            let taken = has_room(*origin, origins).then(|| strong.shards().poll_notices(*origin));
             let Some((serial, notices)) = taken.flatten() else { return true };
             origins.send(*origin, &Answer::PubSub(PubSubResponse::Notices(serial, notices)));
             false
@@ -162,7 +162,7 @@ impl OutgoingStreams {
             before
                 .listeners
                 .keys()
-                .for_each(|origin| strong.subscriptions_mut().forget_origin(*origin));
+                .for_each(|origin| strong.feeds.subscriptions.forget_origin(*origin));
         }
     }
 }
@@ -175,7 +175,8 @@ impl Listener {
         strong: &Engine,
         origins: &mut Origins,
     ) -> bool {
-        let (backlog, counts) = (strong.backlog(), strong.subscriptions().of_origin(origin));
+        let (backlog, counts) =
+            (&strong.shard.backlog, strong.feeds.subscriptions.of_origin(origin));
         while has_room(origin, origins) {
             let has_gap = self.read < backlog.known_after && !planted(Mutant::HidesFeedGap);
             if has_gap {

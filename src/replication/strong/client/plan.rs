@@ -1,0 +1,69 @@
+//! Decides where the first batch of a session runs, once it is known to belong to this shard.
+
+use super::{
+    reads::needs_listing,
+    session::{Class, Session},
+};
+use crate::replication::raft_log::RaftLog;
+use data::store::strong::Tables;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Plan {
+    /// A follower reads under a lease, asks for a read index, or forwards the batch.
+    AtFollower,
+    AtLeader,
+    /// A leader has itself confirmed before [`Plan::ListCommitted`].
+    Confirm,
+    Export,
+    /// A script runs without the tables.
+    Keyless,
+    /// A leader runs KEYS in slices, on its committed keys.
+    ListCommitted,
+    /// A leader that has waited for a majority in vain reads its committed keys.
+    ReadCommitted,
+    /// This node reads its own tables, without confirming the leader.
+    ReadCopy,
+    /// The batch stays queued.
+    Wait,
+}
+
+impl Plan {
+    /// `is_new` means that the tables are valid for local reads although the initial import is not done.
+    #[inline]
+    pub(crate) fn of(
+        class: Class,
+        session: &Session,
+        log: &RaftLog,
+        tables: &Tables,
+        is_new: bool,
+    ) -> Self {
+        let (leads, has_all_keys) = (log.raft.leads().is_some(), log.has_all_keys());
+        let has_majority = || log.raft.leader().is_some() || log.raft.reaches_quorum();
+        let is_listing = matches!(class, Class::Keys | Class::Scan);
+        let is_local =
+            class == Class::Copy || (is_listing && (!has_majority() || session.has_waited));
+        let is_long =
+            || session.batches.front().is_some_and(|it| needs_listing(it, tables, &log.limits));
+        match class {
+            Class::Copy | Class::Keyless if log.holds_local_reads().is_some() => Self::Wait,
+            Class::Keyless => Self::Keyless,
+            Class::Export => Self::Export,
+            Class::Keys if leads && has_all_keys && (is_local || log.is_serving()) && is_long() => {
+                if is_local || session.is_confirmed {
+                    Self::ListCommitted
+                } else {
+                    Self::Confirm
+                }
+            }
+            _ if is_listing && leads && has_all_keys && session.has_waited => Self::ReadCommitted,
+            _ if is_local && (has_all_keys || (is_new && log.is_whole())) => Self::ReadCopy,
+            _ if !log.is_serving() => Self::Wait,
+            _ if !leads => Self::AtFollower,
+            Class::Write if !log.has_room_for_requests() => Self::Wait,
+            _ => Self::AtLeader,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
