@@ -109,7 +109,7 @@ impl Budget {
 
     /// Exhausts the budget if the requests of a `Tx` have done a turn's worth of work.
     pub(crate) const fn add_outcome(&mut self, outcome: &Outcome) {
-        if outcome.has_done_enough {
+        if outcome.has_done_enough() {
             self.size += SIZE_PER_TURN;
         }
     }

@@ -147,7 +147,7 @@ fn channels<'a>(
     meter.result()?;
     reply.array(found.len());
     found.into_iter().for_each(|name| reply.key(name));
-    tx.charge(seen, 0);
+    tx.outcome.charge(seen, 0);
     Ok(())
 }
 

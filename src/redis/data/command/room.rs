@@ -42,14 +42,14 @@ impl Room {
     /// Returns the size budget for the reply of one command.
     #[inline]
     pub(super) const fn for_reply(tx: &Tx<'_>) -> Self {
-        Self::within(tx, (tx.limits.reply_size_max, Bound::Reply), MEMORY_PER_REPLY_BYTE)
+        Self::within(tx, (tx.options.limits.reply_size_max, Bound::Reply), MEMORY_PER_REPLY_BYTE)
     }
 
     /// Returns the size budget for the changes of one command.
     pub(super) fn for_changes(tx: &Tx<'_>) -> Self {
-        let limit = match tx.memory_for_result() {
+        let limit = match tx.options.memory_for_result() {
             Some(limit) => (limit, Bound::Memory),
-            None => (tx.limits.changes_size_max, Bound::Changes),
+            None => (tx.options.limits.changes_size_max, Bound::Changes),
         };
         Self::within(tx, limit, MEMORY_PER_STORED_BYTE)
     }
@@ -58,7 +58,7 @@ impl Room {
     const fn within(tx: &Tx<'_>, (limit, bound): (usize, Bound), memory_per_byte: usize) -> Self {
         let left = tx.meter.size_left() / memory_per_byte;
         if left < limit {
-            Self { left, limit: tx.limits.work_size_max, bound: Bound::Meter }
+            Self { left, limit: tx.options.limits.work_size_max, bound: Bound::Meter }
         } else {
             Self { left: limit, limit, bound }
         }

@@ -6,7 +6,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use super::access::{Mode, Options, Performed, RecordAccess, Records, Tx};
+use super::access::{Mode, Options, Performed, RecordAccess, Records, Stop, Tx};
 use crate::{
     command::{
         CommandError, Eval, Spec,
@@ -61,7 +61,7 @@ impl RecordExecutor {
         let (tables, rng) =
             &mut **self.unused.get_or_insert_with(|| Box::new((Tables::new(1, 0), Rng::new(0))));
         let limits = RequestLimits { value_size_max: VALUE_SIZE_MAX, ..RequestLimits::DEFAULT };
-        let options = Options { limits, ..Options::new(Mode::Keyless, wall_ms) };
+        let options = Options { limits, ..Options::new(Mode::Leaderless, wall_ms) };
         let (mut changes, mut performed) = (Vec::new(), Performed::default());
         let mut tx = Tx::new(tables, &mut changes, rng, options);
         if called.is_leaderless {
@@ -69,8 +69,7 @@ impl RecordExecutor {
         }
         let start = reply.mark();
         let outcome = function(&mut tx, args, reply);
-        // In this mode, `needs_leader` means that the command has used a key of the strong tables.
-        if tx.needs_leader {
+        if tx.request.stop_reason() == Some(Stop::NeedsStrong) {
             reply.rewind(start);
             return Err(CommandError::NeedsStrong { name: called.title() });
         }

@@ -52,7 +52,7 @@ pub(super) fn apply(
     reply: &mut ReplyWriter<'_>,
 ) {
     let (stream, expected, new) = (word(args, 3), word(args, 4), word(args, 5));
-    if slot_of(args, tx.slots()).is_none() {
+    if slot_of(args, tx.peek_tables().slots()).is_none() {
         return reply.error(BAD_SLOT);
     }
     if let Err(error) = check_position(tx, [stream, expected, new], "POSITION") {
@@ -63,9 +63,7 @@ pub(super) fn apply(
         _ if tx.meter.allocate(args.size()).is_err() => return,
         _ => Cow::Owned(Vec::from_iter(args.from(6).iter()).concat()),
     };
-    let (before, rights) = (tx.savepoint(), tx.rights.take());
-    let newer_rights = tx.newer_rights.take();
-    let settings = tx.begin_batch();
+    let (before, settings) = (tx.savepoint(), tx.begin_batch());
     let mut batch = Batch {
         requests,
         is_standby: tx.following().standby_source().is_some(),
@@ -81,7 +79,6 @@ pub(super) fn apply(
     let outcome = batch.run(&payload);
     let is_staged = batch.is_staged;
     tx.end_batch(settings);
-    (tx.rights, tx.newer_rights) = (rights, newer_rights);
     match outcome {
         Ok(()) => {
             if !is_staged && new.starts_with(PARTIAL_POSITION.as_bytes()) {
@@ -161,7 +158,8 @@ struct Batch<'t, 'a> {
 
 impl Batch<'_, '_> {
     fn run(&mut self, mut payload: &[u8]) -> Result<(), Halt> {
-        let limits = Limits { bulk_size_max: self.tx.limits.value_size_max, ..Limits::DEFAULT };
+        let limits =
+            Limits { bulk_size_max: self.tx.options.limits.value_size_max, ..Limits::DEFAULT };
         let workspace = &mut Workspace::new();
         while !payload.is_empty() {
             let (some, mut size) = (resp::pipeline(payload, PREFETCH_MAX, &limits, workspace), 0);
@@ -204,8 +202,8 @@ impl Batch<'_, '_> {
     }
 
     fn step(&mut self, args: Args<'_>) -> Result<(), Halt> {
-        let work = self.tx.work;
-        let shortage = self.requests.context.shortage.as_deref().or(self.tx.scope.shortage);
+        let work = self.tx.outcome.work;
+        let shortage = self.requests.context.shortage.as_deref().or(self.tx.options.shortage);
         // The commands that are disabled for clients are not for the source of a standby, which has acknowledged them.
         let found = if self.is_standby { Spec::of(args) } else { self.lua.disabled.find(args) };
         let outcome = match (found, shortage) {
@@ -222,8 +220,9 @@ impl Batch<'_, '_> {
             (Err(error), _) => Err(error.to_string()),
         };
         let tx = &mut *self.tx;
-        let steps = 1 + (tx.work.0 - work.0) + (tx.work.1 - work.1 + self.out.len()) / 32;
-        if tx.needs_leader
+        let done = tx.outcome.work.since(work);
+        let steps = 1 + done.keys + (done.bytes + self.out.len()) / 32;
+        if tx.request.stop_reason().is_some()
             || tx.meter.spend(steps).is_err()
             || tx.has_too_many_changes(self.changes)
         {
@@ -237,7 +236,7 @@ impl Batch<'_, '_> {
     fn call(&mut self, called: &'static Spec, args: Args<'_>) -> Result<(), String> {
         self.out.clear();
         let (tx, reply) = (&mut *self.tx, &mut ReplyWriter::new(&mut self.out, Style::Resp));
-        if tx.scope.is_sharded {
+        if tx.is_sharded {
             check_shard(tx, called, args)?;
         }
         match called.run {
@@ -278,7 +277,7 @@ impl Batch<'_, '_> {
         }
         self.call(called, args)?;
         // SELECT chooses a visible database.
-        self.tx.select(self.tx.db.staging());
+        self.tx.db = self.tx.db.staging();
         Ok(())
     }
 
@@ -312,7 +311,7 @@ impl Batch<'_, '_> {
     fn sweep(&mut self, args: Args<'_>) -> Result<(), &'static str> {
         let slot = |at| integer(word(args, at)).and_then(|slot| u32::try_from(slot).ok());
         let (first, last) = slot(2).zip(slot(3)).ok_or(BAD_SLOT)?;
-        if first > last || last >= self.tx.slots() {
+        if first > last || last >= self.tx.peek_tables().slots() {
             return Err(BAD_SLOT);
         }
         let mark = self.tx.following().mark().ok_or("ERR FOLLOW SWEEP without FOLLOW MARK")?;

@@ -52,11 +52,11 @@ pub(super) fn slot_of(args: Args<'_>, slots: u32) -> Option<Slot> {
 /// Checks that a command of a batch is for this shard. Unlike in other requests its keys may be in several slots,
 /// because no slot moves while the shard follows.
 pub(super) fn check_shard(tx: &Tx<'_>, called: &Spec, args: Args<'_>) -> Result<(), String> {
-    let Some(shard_state) = tx.shard_state() else { return Ok(()) };
+    let Some(shard_state) = tx.peek_tables().shard_state() else { return Ok(()) };
     if called.changes_libraries() && shard_state.me != ShardId::FIRST {
         return Err("ERR only shard 0 changes the libraries of functions".to_owned());
     }
-    let check = |key: &[u8]| match Slot::of(key, tx.slots()).0 {
+    let check = |key: &[u8]| match Slot::of(key, tx.peek_tables().slots()).0 {
         slot if shard_state.serves(slot) => Ok(()),
         slot => Err(format!("ERR shard {} does not own slot {slot}", shard_state.me)),
     };

@@ -220,7 +220,7 @@ fn delete_all(tx: &mut Tx<'_>) {
 
 fn dump(tx: &mut Tx<'_>, reply: &mut ReplyWriter<'_>) {
     let payload = rdb::dump_libraries(tx.libraries().lua().map(|library| &*library.code));
-    tx.charge(0, payload.len());
+    tx.outcome.charge(0, payload.len());
     reply.bulk(&payload);
 }
 
@@ -246,7 +246,7 @@ fn list<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Out
     reply.array(listed.len());
     listed.iter().for_each(|library| describe(library, with_code, reply));
     let count = libraries.lua().count();
-    tx.charge(count, reply.size() - start);
+    tx.outcome.charge(count, reply.size() - start);
     Ok(())
 }
 

@@ -25,7 +25,8 @@ const STEPS_PER_KEY: u64 = 16;
 /// Whether requests with this many arguments and bytes in total need [`charge_arguments`].
 #[inline]
 pub(super) const fn is_large(tx: &Tx<'_>, (count, size): (usize, usize)) -> bool {
-    count * MEMORY_PER_ARGUMENT + size * COPIES_OF_WRITE > tx.limits.work_size_max / SMALL_SHARE
+    count * MEMORY_PER_ARGUMENT + size * COPIES_OF_WRITE
+        > tx.options.limits.work_size_max / SMALL_SHARE
 }
 
 /// Charges for the memory that a command needs in proportion to its arguments.
@@ -78,7 +79,7 @@ pub(super) fn charge_reply(tx: &Tx<'_>, size: usize) {
 #[inline(always)]
 pub(super) fn end_request(tx: &mut Tx<'_>) {
     if tx.meter.steps() > 0 {
-        tx.charge((tx.meter.steps() / STEPS_PER_KEY) as usize, 0);
+        tx.outcome.charge((tx.meter.steps() / STEPS_PER_KEY) as usize, 0);
         tx.meter.reset();
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `access` | [`Tx`]: the keys as a command sees them, and the changes that it makes |
+//! | `access` | [`Tx`]: the keys as a command sees them, the changes that it makes, and the state of its request |
 //! | `executor` | running a command on database 1 or 2 |
 //! | `requests` | a batch of one client's requests, as they are queued and forwarded |
 //! | `replies` | the replies to such a batch |
@@ -54,7 +54,8 @@ mod users;
 mod waiters;
 
 pub use access::{
-    Expired, KeyFilter, Lookups, Mode, NodeInfo, Options, Outcome, Performed, Records, Rights, Tx,
+    Expired, KeyFilter, Lookups, Mode, NodeInfo, Options, Outcome, Performed, Records, Rights,
+    Stop, Tx,
 };
 pub use due::Due;
 pub use excerpt::Excerpt;
@@ -68,7 +69,6 @@ pub use removal::{IndexDrop, LargeLoss, Removal};
 pub use replies::{Apart, Replies};
 pub use requests::{Context, Extent, Requests, Watched};
 pub use route::{CROSS_SLOT, Route, Verdict};
-pub use run::Stop;
 pub use script::parse_reply;
 pub use timing::{Holdups, Timing};
 pub use users::{UserRequest, check_rules};

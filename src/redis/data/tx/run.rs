@@ -1,12 +1,12 @@
 //! Executes requests. Each takes effect completely or not at all: a request that exceeds a limit is undone.
 
 use super::{
-    access::{Before, Lookups, Rights, TURN_KEYS, Tx},
+    access::{Before, Caller, Lookups, Mode, Nesting, RequestState, Stop, Tx},
     follow, follow_checks, functions,
     judge::Judge,
     metering,
     replies::Replies,
-    requests::{Extent, Requests},
+    requests::Requests,
     route::{
         CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, NESTED_SEARCH, UNANNOUNCED, Verdict,
     },
@@ -18,7 +18,7 @@ use crate::{
     command::{
         Spec, Subscribe,
         spec::{Run, Scope},
-        types::prefetch::is_by_member,
+        types::prefetch::{self, is_by_member},
     },
     lua::Engine,
     store::strong::{Kind, Prefetched},
@@ -27,7 +27,7 @@ use base::{
     limits::RequestLimits,
     meter::Exceeded,
     probe::{Mutant, planted},
-    proto::{Args, Style, reply::ReplyWriter},
+    proto::{Args, reply::ReplyWriter},
     time::Stopwatch,
 };
 
@@ -38,23 +38,6 @@ const UNTIMED_COMMANDS: usize = 16;
 const PREFETCHED_SIZE_MAX: usize = 256;
 const LEADER_BUILDS_INDEX: &str =
     "LOADING the leader is still building the search index; nothing written. Try again";
-
-/// Why the next request was not executed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stop {
-    /// There is no next request, the caller asked to stop, or the earlier requests were enough work for one turn.
-    Done,
-    /// This shard does not currently serve the request's slots.
-    Elsewhere,
-    /// The request needs a search index that is behind the keys, or its search has paused.
-    Indexing,
-    /// Only the leader can execute the request, and the `Tx` is not in `Mode::Leader`.
-    NeedsLeader,
-    /// The previous request has changed a key that a blocked client waits for, and that client must be served first.
-    Ready,
-    /// The request blocks, as `Outcome::wait` describes. It has no reply, but may have made changes.
-    Waits,
-}
 
 /// Why a request is undone.
 pub(super) enum Failure {
@@ -90,20 +73,18 @@ impl Requests {
         mut goes_on: impl FnMut(&mut Tx<'a>, &Replies, usize) -> bool,
     ) -> Stop {
         let context = &self.context;
-        tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
-        users::begin(&context.credentials, tx);
-        tx.author = context.author.as_ref();
+        let review = context.credentials.review(|stamp| tx.peek_tables().users_after(stamp));
+        tx.caller = Caller::new(context, review, tx.options.shares_values);
+        if tx.caller.has_changed_user {
+            tx.see_users();
+        }
+        tx.is_guarded |= tx.caller.has_changed_user || metering::is_large(tx, self.arguments());
         tx.db = context.db;
-        tx.all_are_strong = context.all_are_strong;
-        tx.scope.asked = context.extent.asked();
-        tx.scope.speaks_cluster = matches!(context.extent, Extent::Shard);
-        tx.scope.is_guarded |= metering::is_large(tx, self.arguments());
-        tx.lookups = replies.lookups;
-        tx.search = self.search.take(first);
+        tx.outcome.lookups = replies.lookups;
+        tx.request.search = self.search.take(first);
 
-        let may_share = tx.shares_values && context.style != Style::Plain;
         let (keys, mut at) = (&mut Prefetched::new(), first);
-        let mut watch = Stopwatch::start(tx.clock);
+        let mut watch = Stopwatch::start(tx.options.clock);
         let stop = 'requests: loop {
             if at >= end {
                 break Stop::Done;
@@ -111,38 +92,35 @@ impl Requests {
             tx.prefetch((at..end).map(|at| self.likely_key(at)), keys);
             if keys.len() > 1 && (at..at + keys.len()).any(|at| is_by_member(self.called(at))) {
                 let all = (at..).zip(keys.iter()).filter(|(at, _)| is_by_member(self.called(*at)));
-                tx.prefetch_members(all.map(|(at, key)| (self.called(at), self.args(at), *key)));
+                let requests = all.map(|(at, key)| (self.called(at), self.args(at), *key));
+                prefetch::members(tx.peek_tables(), tx.db, requests);
             }
             for key in keys.iter() {
-                tx.hint = Some(*key);
-                tx.may_share = may_share;
-                tx.show_command(Some(self.called(at).number));
+                tx.request.hint = Some(*key);
+                tx.options.show_command(Some(self.called(at).number));
                 if let Err(stop) = self.run_one(at, tx, lua, replies) {
                     break 'requests stop;
                 }
-                if tx.block_state().is_some() {
+                if tx.options.block_state.is_some() {
                     sliced_drop::mark_in_doubt(self, tx, replies);
                 }
                 if let Some(nanos) = watch.lap() {
                     replies.timing.push(nanos);
                 }
-                if !goes_on(tx, replies, at) || tx.has_done_enough() {
+                if !goes_on(tx, replies, at) || tx.outcome.has_done_enough() {
                     break 'requests Stop::Done;
                 }
                 at += 1;
-                if tx.has_ready() && at < end {
+                if tx.options.waiters.as_ref().is_some_and(|it| it.has_ready()) && at < end {
                     break 'requests Stop::Ready;
                 }
             }
         };
-        if let Some(ticket) = tx.search.take().filter(|_| stop == Stop::Indexing) {
-            self.search.set(at, ticket);
+        if tx.outcome.search_nanos > 0 {
+            replies.timing.add(0, std::mem::take(&mut tx.outcome.search_nanos));
         }
-        if tx.search_nanos > 0 {
-            replies.timing.add(0, std::mem::take(&mut tx.search_nanos));
-        }
-        tx.show_command(None);
-        replies.lookups = tx.lookups;
+        tx.options.show_command(None);
+        replies.lookups = tx.outcome.lookups;
         stop
     }
 
@@ -162,11 +140,11 @@ impl Requests {
         lua: &mut Engine,
         replies: &mut Replies,
     ) -> Result<(), Stop> {
-        if tx.scope.is_guarded && !self.admit(at, tx, replies)? {
-            tx.search = None;
+        if tx.is_guarded && !self.admit(at, tx, replies)? {
+            tx.request.search = None;
             return Ok(());
         }
-        let (before, lookups, style) = (tx.savepoint(), tx.lookups, self.context.style);
+        let (before, lookups, style) = (tx.savepoint(), tx.outcome.lookups, self.context.style);
         let reply = &mut ReplyWriter::new(&mut replies.bytes, style);
         let size = reply.size();
         let outcome = match self.called(at).run {
@@ -174,8 +152,8 @@ impl Requests {
                 reply.limit_memory(tx.meter.size_left());
                 tx.call((self.called(at), function), self.args(at), reply)
                     .unwrap_or_else(|error| error.write(reply));
-                if tx.wait.is_some() && !tx.needs_leader {
-                    tx.lookups = lookups;
+                if tx.outcome.wait.is_some() && tx.request.stop_reason().is_none() {
+                    tx.outcome.lookups = lookups;
                     metering::end_request(tx);
                     return Err(Stop::Waits);
                 }
@@ -190,24 +168,25 @@ impl Requests {
                     matches!(tx.meter.result(), Err(Exceeded::Killed | Exceeded::Time(_)));
                 replies.timing.was_stopped |= is_overdue || lua.has_timed_out();
                 if lua.is_busy() {
-                    tx.charge(TURN_KEYS + 1, 0);
+                    tx.outcome.end_turn();
                 }
-                let counts = !matches!(outcome, Err(Failure::Stop(_))) && !tx.is_on_copy();
+                let counts =
+                    !matches!(outcome, Err(Failure::Stop(_))) && tx.options.mode != Mode::Copy;
                 lua.end_request(counts.then_some(&mut replies.failures));
                 if outcome.is_ok() && self.may_write(at) {
-                    tx.take_room(before.changes, reply.size() - size);
+                    tx.take_room(tx.demand(before.changes, reply.size() - size));
                 }
                 outcome
             }
         };
         metering::end_request(tx);
         if let Err(failure) = outcome {
-            return self.undo(failure, before, lookups, tx, replies);
+            return self.undo(at, failure, (before, lookups), tx, replies);
         }
-        if !tx.excerpts.is_empty() {
-            replies.add_excerpts(&mut tx.excerpts);
+        if !tx.request.excerpts.is_empty() {
+            replies.add_excerpts(&mut tx.request.excerpts);
         }
-        replies.end(tx.shared.take());
+        replies.end(tx.request.shared.take());
         Ok(())
     }
 
@@ -215,22 +194,19 @@ impl Requests {
     #[cold]
     fn undo(
         &self,
+        at: usize,
         failure: Failure,
-        before: Before,
-        lookups: Lookups,
+        (before, lookups): (Before, Lookups),
         tx: &mut Tx<'_>,
         replies: &mut Replies,
     ) -> Result<(), Stop> {
         if !planted(Mutant::HalfARequest) {
             tx.undo_to(before);
         }
-        tx.take_room(before.changes, 0);
-        let lack_of_room = tx.lack_of_room.take();
-
+        tx.take_room(tx.demand(before.changes, 0));
+        let RequestState { lack_of_room, search, .. } = std::mem::take(&mut tx.request);
         replies.retract();
-        tx.excerpts.clear();
-        tx.shared = None;
-        let RequestLimits { reply_size_max, changes_size_max, .. } = tx.limits;
+        let RequestLimits { reply_size_max, changes_size_max, .. } = tx.options.limits;
         let exceeded = |limit| format!("ERR an atomic request can {limit}; nothing written");
         let error = match failure {
             Failure::Changes => exceeded(format!(
@@ -241,19 +217,19 @@ impl Requests {
             }
             Failure::Meter(exceeded) => exceeded.to_string(),
             Failure::Stop(stop) => {
-                (tx.lookups, tx.needs_leader, tx.wait) = (lookups, false, None);
-                if !std::mem::take(&mut tx.awaits_index) {
-                    return Err(if tx.leads() { stop } else { Stop::NeedsLeader });
-                }
+                (tx.outcome.lookups, tx.outcome.wait) = (lookups, None);
                 // A follower that has got some replies sends the other requests again, after its own wait.
-                if !tx.is_forwarded || !replies.is_empty() {
-                    return Err(Stop::Indexing);
+                if stop != Stop::Indexing || !tx.options.is_forwarded || !replies.is_empty() {
+                    if let Some(ticket) = search {
+                        self.search.set(at, ticket);
+                    }
+                    return Err(stop);
                 }
                 LEADER_BUILDS_INDEX.to_owned()
             }
         };
         // A follower that repeated the request would have no clock to stop it.
-        tx.is_unrepeatable = true;
+        tx.outcome.is_unrepeatable = true;
         let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
         reply.error(lack_of_room.unwrap_or(&error));
         replies.end(None);
@@ -266,8 +242,8 @@ impl Requests {
     /// the request with an error.
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
-        let shard_state = tx.shard_state().filter(|_| tx.scope.is_sharded);
-        let verdict = |shard_state| self.verdict(at, shard_state, tx.scope.is_relayed);
+        let shard_state = tx.peek_tables().shard_state().filter(|_| tx.is_sharded);
+        let verdict = |shard_state| self.verdict(at, shard_state, tx.options.is_relayed);
         match shard_state.map_or(Verdict::Here(None), verdict) {
             Verdict::CrossSlot => {
                 let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
@@ -287,17 +263,17 @@ impl Requests {
                 replies.end(None);
                 Ok(false)
             }
-            Verdict::Elsewhere if planted(Mutant::PassesRefused) && !tx.may_share => {
+            Verdict::Elsewhere if planted(Mutant::PassesRefused) && !tx.caller.may_share => {
                 replies.end(None);
                 Ok(false)
             }
             Verdict::Elsewhere => Err(Stop::Elsewhere),
             Verdict::Here(slot) => {
-                tx.scope.slot = slot;
+                tx.request.slot = slot;
                 let denial =
-                    tx.scope.has_changed_user.then(|| users::denial(self, at, tx)).flatten();
+                    tx.caller.has_changed_user.then(|| users::denial(self, at, tx)).flatten();
                 let refusal = denial.or_else(|| self.refusal_by_standing(at, tx));
-                let shortage = tx.scope.shortage.filter(|_| self.has_flag(at, "denyoom"));
+                let shortage = tx.options.shortage.filter(|_| self.has_flag(at, "denyoom"));
                 let Some(error) = refusal.as_deref().or(shortage) else {
                     return Ok(self.admit_arguments(at, tx, replies));
                 };
@@ -330,7 +306,7 @@ impl Requests {
         {
             ReplyWriter::new(&mut replies.bytes, self.context.style).error(exceeded);
             replies.end(None);
-            tx.is_unrepeatable = true;
+            tx.outcome.is_unrepeatable = true;
             metering::end_request(tx);
             return false;
         }
@@ -368,24 +344,24 @@ impl Requests {
     ) -> Result<(), Failure> {
         // The reply to a write may be logged with its changes.
         let size = tx.changes.len() - changes + reply_size;
-        if tx.needs_leader {
-            Err(Failure::Stop(Stop::NeedsLeader))
+        if let Some(stop) = tx.request.stop_reason() {
+            Err(Failure::Stop(stop))
         } else if let Err(exceeded) = tx.meter.result()
             && !planted(Mutant::KeepsExceededRequest)
         {
             Err(Failure::Meter(exceeded))
-        } else if reply_size > tx.limits.reply_size_max {
+        } else if reply_size > tx.options.limits.reply_size_max {
             Err(Failure::Reply)
         } else if !self.may_write(at) {
             Ok(())
-        } else if size > tx.limits.changes_size_max {
+        } else if size > tx.options.limits.changes_size_max {
             Err(Failure::Changes)
         } else {
-            let fits = if HAS_ENDED {
-                tx.try_take_room(changes, reply_size)
-            } else {
-                tx.has_room(changes, reply_size)
-            };
+            let demand = tx.demand(changes, reply_size);
+            let fits = tx.has_room(demand);
+            if fits && HAS_ENDED {
+                tx.take_room(demand);
+            }
             if fits { Ok(()) } else { Err(Failure::Changes) }
         }
     }
@@ -400,14 +376,10 @@ impl Requests {
         (reply, timing): (&mut ReplyWriter<'_>, &mut Timing),
     ) -> Result<(), Failure> {
         let (changes, size) = (tx.changes.len(), reply.size());
-        let may_block = std::mem::take(&mut tx.may_block);
-        let whole_size_max = std::mem::replace(&mut tx.whole_size_max, usize::MAX);
         tx.follow_definitions();
-        tx.first_own_index = Some(tx.peek_tables().indexes().next_number());
-
-        tx.may_share = false;
-        lua.begin_request(tx.limits, tx.meter.deadline());
-        let mut judge = Judge::begin(self, at, tx.slots(), tx.scope.is_sharded);
+        tx.request.nesting = Some(Nesting::new(tx.peek_tables().indexes().next_number()));
+        lua.begin_request(tx.options.limits, tx.meter.deadline());
+        let mut judge = Judge::begin(self, at, tx.peek_tables().slots(), tx.is_sharded);
         let outcome = match self.called(at) {
             called if matches!(called.run, Run::Libraries | Run::Script) => self
                 .step((called, self.args(at)), (changes, &mut judge), tx, lua, reply)
@@ -425,9 +397,7 @@ impl Requests {
         if !matches!(outcome, Err(Failure::Stop(_))) {
             judge.end(self, at, &mut lua.crossings);
         }
-        (tx.db, tx.may_block) = (self.context.db, may_block);
-        (tx.whole_size_max, tx.subscribed) = (whole_size_max, None);
-        tx.first_own_index = None;
+        (tx.db, tx.request.nesting) = (self.context.db, None);
         outcome
     }
 
@@ -441,31 +411,33 @@ impl Requests {
         let is_changed = self.watched(at).any(|watched| {
             let Some((db, key, watch)) = watched else { return true };
             let key = tx.key(key);
-            tx.select(db);
+            tx.db = db;
             // The lookup deletes the key if it has expired.
             let kind = tx.meet(key).map(|(kind, _)| kind);
             let is_changed =
                 kind.is_some() != watch.existed || tx.tables().has_changed(db, key, watch);
             // Only the leader knows which changes of a stream or hash were quiet, that is, invisible to WATCH.
             let may_be_quiet = matches!(kind, Some(Some(Kind::Hash | Kind::Stream)));
-            tx.needs_leader |= is_changed && may_be_quiet && tx.can_forward();
+            if is_changed && may_be_quiet && tx.options.mode == Mode::Follower {
+                tx.stop();
+            }
             is_changed
         });
-        tx.select(self.context.db);
-        if tx.needs_leader {
-            return Err(Failure::Stop(Stop::NeedsLeader));
+        tx.db = self.context.db;
+        if let Some(stop) = tx.request.stop_reason() {
+            return Err(Failure::Stop(stop));
         }
         if is_changed {
             reply.null_list();
             return Ok(());
         }
-        if tx.scope.is_sharded {
-            tx.discount(self.subscriptions(at));
+        if let Some(nesting) = tx.request.nesting.as_mut().filter(|_| tx.is_sharded) {
+            self.subscriptions(at).for_each(|wish| nesting.discount(wish));
         }
         let (changes, size) = (tx.changes.len(), reply.size());
 
         reply.array(self.commands(at).len());
-        let mut watch = Stopwatch::start(tx.clock);
+        let mut watch = Stopwatch::start(tx.options.clock);
         for (count, args) in self.commands(at).enumerate() {
             let start = reply.size();
             match Spec::of(args) {
@@ -476,7 +448,7 @@ impl Requests {
             if let Some(nanos) = watch.lap() {
                 timing.push_queued(nanos);
             }
-            if count >= UNTIMED_COMMANDS || tx.has_done_enough() || lua.has_timed_out() {
+            if count >= UNTIMED_COMMANDS || tx.outcome.has_done_enough() || lua.has_timed_out() {
                 tx.meter.on_lap(watch);
             }
             self.check(at, tx, changes, reply.size() - size)?;

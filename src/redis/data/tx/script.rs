@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{
-    access::Tx,
+    access::{Mode, Tx},
     follow_checks,
     judge::Judge,
     metering,
@@ -73,19 +73,19 @@ pub(super) fn run(
     };
     let (context, (keys, arguments)) = (&requests.context, eval.operands());
     let (style, read_only) = (context.style, eval.read_only);
-    let shortage = context.shortage.as_deref().or(tx.scope.shortage);
+    let shortage = context.shortage.as_deref().or(tx.options.shortage);
     let call = Call { code, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
-    let review = context.credentials.review(|stamp| tx.users_after(stamp));
+    let review = context.credentials.review(|stamp| tx.peek_tables().users_after(stamp));
     // KEYS and ARGV are created before the interpreter can check its memory.
     if tx.meter.check_size(args.size() + args.len() * MEMORY_PER_VALUE).is_err() {
         return false;
     }
     lua.limit_memory(tx.meter.size_left());
-    let running = tx.running.filter(|_| !planted(Mutant::IgnoresKill));
+    let running = tx.options.running.filter(|_| !planted(Mutant::IgnoresKill));
     running.into_iter().for_each(Running::begin_script);
-    let is_guess = tx.is_at_follower() && called.may_write;
-    let mut caller = Caller {
+    let is_guess = tx.options.mode == Mode::Follower && called.may_write;
+    let mut calls = ScriptCalls {
         tx,
         judge,
         reader: context.reader,
@@ -94,16 +94,16 @@ pub(super) fn run(
         own_changes: before.changes,
         out: OutBuf::new(),
     };
-    let result = lua.run(&call, review.user().or(context.user.as_deref()), &mut caller);
+    let result = lua.run(&call, review.user().or(context.user.as_deref()), &mut calls);
     if running.is_some_and(Running::end_script) {
         tx.meter.exceed(Exceeded::Killed);
     } else if lua.lacks_memory() {
         tx.meter.exceed(tx.meter.too_large());
     }
     // The error may be about the time, which a follower does not measure when it repeats a read.
-    tx.is_unrepeatable |= result.is_err();
+    tx.outcome.is_unrepeatable |= result.is_err();
     let is_too_large = tx.has_too_many_changes(changes);
-    tx.select(db);
+    tx.db = db;
     let before = if planted(Mutant::HalfARequest) { tx.savepoint() } else { before };
     // The script's memory had room for its reply.
     reply.limit_memory(usize::MAX);
@@ -125,7 +125,7 @@ fn script_of<'a>(requests: &'a Requests, eval: &Eval<'a>) -> Result<Code<'a>, Co
     code.ok_or(CommandError::Fixed(script::NO_SCRIPT))
 }
 
-struct Caller<'t, 'a> {
+struct ScriptCalls<'t, 'a> {
     tx: &'t mut Tx<'a>,
     judge: &'t mut Judge,
     reader: Option<u64>,
@@ -138,25 +138,25 @@ struct Caller<'t, 'a> {
     out: OutBuf,
 }
 
-impl Caller<'_, '_> {
+impl ScriptCalls<'_, '_> {
     /// Refuses a command that needs keys outside the script's slot, or that the standing of the shard forbids.
     #[inline(never)]
     fn admit(&mut self, called: &'static Spec, request: Args<'_>) -> Result<(), String> {
-        if self.tx.scope.is_in_batch {
+        if self.tx.caller.is_source {
             return follow_checks::check_shard(self.tx, called, request);
         } else if let Some(error) = follow_checks::refusal(self.tx, called) {
             return Err(error);
         }
-        let scope = &self.tx.scope;
-        if scope.is_sharded && called.scope() == Scope::Indexed {
+        let tx = &*self.tx;
+        if tx.is_sharded && called.scope() == Scope::Indexed {
             return Err(NESTED_SEARCH.to_owned());
         }
         // As in Redis Cluster, KEYS and its relatives cover the slots that this shard serves.
-        if scope.speaks_cluster && lists_keys(called) {
+        if tx.caller.speaks_cluster && lists_keys(called) {
             return Ok(());
         }
-        if let Some(shard_state) = self.tx.shard_state().filter(|_| scope.is_sharded) {
-            let named = scope.slot.map_or(Route::Anywhere, Route::Slot);
+        if let Some(shard_state) = tx.peek_tables().shard_state().filter(|_| tx.is_sharded) {
+            let named = tx.request.slot.map_or(Route::Anywhere, Route::Slot);
             if named.with_keys((called, request), shard_state.holding.owners.slots()) != named {
                 return Err(String::from(if lists_keys(called) { ALL_SHARDS } else { OTHER_SLOT }));
             }
@@ -198,7 +198,7 @@ fn lists_keys(called: &Spec) -> bool {
     called.keys.is_empty() && called.scope() == Scope::Visible
 }
 
-impl Commands for Caller<'_, '_> {
+impl Commands for ScriptCalls<'_, '_> {
     fn call(
         &mut self,
         called: &'static Spec,
@@ -219,12 +219,12 @@ impl Commands for Caller<'_, '_> {
                 ));
             }
         };
-        if self.tx.scope.is_guarded {
+        if self.tx.is_guarded {
             self.admit(called, request)?;
-        } else if !(self.tx.scope.speaks_cluster && lists_keys(called)) {
+        } else if !(self.tx.caller.speaks_cluster && lists_keys(called)) {
             self.judge.on_call((called, request));
         }
-        let (work, heap) = (self.tx.work, lua::heap_size());
+        let (work, heap) = (self.tx.outcome.work, lua::heap_size());
         let outcome = self
             .tx
             .meter
@@ -235,16 +235,19 @@ impl Commands for Caller<'_, '_> {
         if let Some(reader) = self.reader {
             tx.track(reader, called, request);
         }
-        tx.needs_leader |= self.is_guess && called.keys.is_empty();
+        if self.is_guess && called.keys.is_empty() {
+            tx.stop();
+        }
         let is_stopped = tx.meter.allocate(MEMORY_PER_CALL).is_err();
-        if tx.needs_leader || is_stopped || tx.has_too_many_changes(self.changes) {
+        if tx.request.stop_reason().is_some() || is_stopped || tx.has_too_many_changes(self.changes)
+        {
             // The whole request will be undone, so the script must not be able to catch this error.
             return Err(lua::abort());
         }
         tx.meter.release_to(tx.meter.size() - heap);
         // The work of a script's commands is charged as script steps instead of to the `Tx`.
-        let (keys, bytes) = std::mem::replace(&mut tx.work, work);
-        lua::charge(keys - work.0, bytes - work.1 + self.out.len(), tx.meter.size_left())?;
+        let done = std::mem::replace(&mut tx.outcome.work, work).since(work);
+        lua::charge(done.keys, done.bytes + self.out.len(), tx.meter.size_left())?;
         outcome
     }
 
@@ -257,11 +260,12 @@ impl Commands for Caller<'_, '_> {
     }
 
     fn read_clock(&mut self) -> Option<u64> {
-        self.tx.read_clock()
+        self.tx.outcome.is_unrepeatable = true;
+        self.tx.options.clock.map(|clock| clock() / 1000)
     }
 
     fn start_watch(&self) -> Stopwatch {
-        Stopwatch::start(self.tx.clock)
+        Stopwatch::start(self.tx.options.clock)
     }
 
     fn rng(&mut self) -> &mut Rng {

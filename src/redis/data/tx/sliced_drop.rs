@@ -26,5 +26,5 @@ pub(super) fn mark_in_doubt(requests: &Requests, tx: &mut Tx<'_>, replies: &mut 
     ReplyWriter::new(&mut replies.bytes, style).error(format_args!("{INTERRUPTED} {cause}"));
     replies.end(None);
     // A follower that repeated the request would not know that it has blocked.
-    tx.is_unrepeatable = true;
+    tx.outcome.is_unrepeatable = true;
 }

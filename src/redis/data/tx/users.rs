@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{access::Tx, requests::Requests};
 use crate::{
-    acl::{AclFile, Credentials, Denied, Edit, EditTarget, Review, User},
+    acl::{AclFile, Denied, Edit, EditTarget, Review, User},
     command::{Selected, Spec, follow::NOT_FOLLOWING},
 };
 use base::{
@@ -95,7 +95,7 @@ impl UserRequest {
             users: if converts { &self.known } else { &logged },
             initial: &self.known.initial,
             by_certificate: self.by_certificate,
-            is_sharded: tx.scope.is_sharded,
+            is_sharded: tx.is_sharded,
         })?;
         if converts && !planted(Mutant::ConvertsNoUsers) {
             tx.set_users(&self.known);
@@ -112,7 +112,7 @@ fn is_load(args: Args<'_>) -> bool {
 /// Runs a [`UserRequest`] of a batch. The reply is the list of the two results of [`UserRequest::run`]. With several
 /// shards it is null, and the node must ask the leader of the first shard, which waits for the others.
 pub(super) fn change(args: Args<'_>, tx: &mut Tx<'_>, reply: &mut ReplyWriter<'_>) {
-    if tx.scope.is_sharded {
+    if tx.is_sharded {
         tx.see_users();
         return reply.null();
     }
@@ -127,23 +127,10 @@ pub(super) fn change(args: Args<'_>, tx: &mut Tx<'_>, reply: &mut ReplyWriter<'_
     }
 }
 
-/// Prepares `tx` for requests whose user may have changed since their node checked them.
-#[inline]
-pub(super) fn begin(credentials: &Credentials, tx: &mut Tx<'_>) {
-    tx.newer_rights = None;
-    match credentials.review(|stamp| tx.users_after(stamp)) {
-        Review::Changed(user) => tx.newer_rights = Some(user),
-        Review::Revoked => {}
-        Review::Unchanged => return,
-    }
-    (tx.scope.is_guarded, tx.scope.has_changed_user) = (true, true);
-    tx.see_users();
-}
-
 /// Returns the error for request `at` if its changed user may not make it.
 #[cold]
 pub(super) fn denial(requests: &Requests, at: usize, tx: &Tx<'_>) -> Option<String> {
-    match requests.context.credentials.review(|stamp| tx.users_after(stamp)) {
+    match requests.context.credentials.review(|stamp| tx.peek_tables().users_after(stamp)) {
         Review::Changed(user) => check_rules(requests, at, &user).err(),
         Review::Revoked => Some(REVOKED.into()),
         Review::Unchanged => None,

@@ -100,7 +100,7 @@ fn read_around(
         Stop::NeedsLeader if mode == Mode::Keyless => {
             batch.class = if batch.may_write() { Class::Write } else { Class::Read };
         }
-        Stop::NeedsLeader | Stop::Ready | Stop::Waits => {
+        Stop::NeedsLeader | Stop::NeedsStrong | Stop::Ready | Stop::Waits => {
             (batch.class, batch.likely_reads) = (Class::Write, 0)
         }
     }

@@ -43,14 +43,14 @@ impl Expiry {
             let mut tx = Tx::new(turn.tables, &mut log.entry, turn.rng, options);
             for (db, key) in &found {
                 reached(Hook::ExpiredByLeader);
-                tx.select(*db);
+                tx.db = *db;
                 // The lookup deletes the key, or its expired fields.
                 tx.meet(tx.key(key));
             }
             let outcome = tx.finish();
             expired = outcome.expired;
             // If the turn has done enough, a hash may have more expired fields to remove.
-            self.due_at = (!is_done || outcome.has_done_enough).then_some(now + Millis(1));
+            self.due_at = (!is_done || outcome.has_done_enough()).then_some(now + Millis(1));
         }
         let version = turn.tables.version();
         let has_changed = self.checked.replace(version) != Some(version);

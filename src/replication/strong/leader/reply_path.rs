@@ -158,15 +158,16 @@ impl ReplyPath {
             Self::Client(_) => {}
             Self::Follower { blocks, reads, .. } => {
                 let reply = replies.bytes(at, at + 1);
-                let is_costly = tx.take_is_unrepeatable() || *blocks || tx.has_done_enough();
+                let is_unrepeatable = std::mem::take(&mut tx.outcome.is_unrepeatable);
+                let is_costly = is_unrepeatable || *blocks || tx.outcome.has_done_enough();
                 let size_max =
                     if is_costly { FOLLOWER_COSTLY_READ_SIZE_MAX } else { FOLLOWER_READ_SIZE_MAX };
                 let is_recomputed = (reply.len() > size_max && !requests.may_write(at))
                     || replies.apart().last().is_some_and(|(last, _)| *last == at);
                 if is_recomputed {
-                    reads.add(tx.entry());
+                    reads.add(tx.changes);
                 } else {
-                    Note::Reply(reply).encode(tx.entry());
+                    Note::Reply(reply).encode(tx.changes);
                 }
             }
             Self::Origin { last_write, logged, .. } if Some(at) <= *last_write => {
@@ -174,7 +175,7 @@ impl ReplyPath {
                 if reply.len() > ORIGIN_READ_SIZE_MAX && !requests.may_write(at) {
                     return false;
                 }
-                Note::Reply(reply).encode(tx.entry());
+                Note::Reply(reply).encode(tx.changes);
                 logged.push(reply);
             }
             Self::Origin { .. } => {}

@@ -179,7 +179,7 @@ impl Runner<'_> {
         let goes_on = |tx: &mut Tx<'_>, replies: &Replies, at| {
             path.log_reply(requests, at, replies, tx)
                 && replies.size() < replies_size_max
-                && tx.entry().len() < ENTRY_SIZE_MAX
+                && tx.changes.len() < ENTRY_SIZE_MAX
         };
         let stop = requests.run(first + replies.len(), &mut tx, self.lua, replies, goes_on);
         let outcome = tx.finish();

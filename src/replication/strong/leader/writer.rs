@@ -46,7 +46,7 @@ impl Writer<'_, '_> {
         let (waiters, propagates) = (Some(&mut leader.blocked.queues), self.log.propagates());
         let options = Options { waiters, propagates, ..turn.options(mode) };
         let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
-        tx.select(db);
+        tx.db = db;
         let existed = tx.evict(key);
         drop(tx);
         // The memory of the search indexes must fall now, or more keys than necessary would be evicted.

@@ -8,7 +8,8 @@ use crate::{
 use base::proto::{Args, reply::ReplyWriter};
 
 pub(crate) fn setbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    let ((offset, on), key) = (set_bit_options(args, tx.limits.value_size_max)?, key(tx, args, 1)?);
+    let ((offset, on), key) =
+        (set_bit_options(args, tx.options.limits.value_size_max)?, key(tx, args, 1)?);
     let (at, mask) = (offset as usize / 8, mask(offset.into()));
     let value = tx.get_part(key)?.map_or(&[][..], |held| held.value);
     let (held, size) = (value.get(at).copied(), value.len());

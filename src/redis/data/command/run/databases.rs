@@ -56,7 +56,7 @@ impl Selected {
     fn usable(self, tx: &Tx<'_>) -> Result<StrongDb, CommandError<'static>> {
         match self {
             Self::Level(_) => Err(Fixed(NOT_STRONG)),
-            Self::Strong(db) if tx.may_use(db) => Ok(db),
+            Self::Strong(db) if tx.caller.may_use(db) => Ok(db),
             Self::Strong(_) => Err(Fixed(NOT_PERMITTED)),
         }
     }
@@ -64,14 +64,14 @@ impl Selected {
 
 /// Returns the strong database with this number, if the user may use it.
 pub(crate) fn numbered(tx: &Tx<'_>, number: i64) -> Result<StrongDb, CommandError<'static>> {
-    Selected::numbered(number, tx.all_are_strong)?.usable(tx)
+    Selected::numbered(number, tx.caller.all_are_strong)?.usable(tx)
 }
 
 pub(crate) fn select<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    let selected = Selected::of(word(args, 1), tx.all_are_strong)?;
+    let selected = Selected::of(word(args, 1), tx.caller.all_are_strong)?;
     // A transaction in database 1 or 2 can contain only a SELECT of that same database.
     if !tx.is_leaderless() {
-        tx.select(selected.usable(tx)?);
+        tx.db = selected.usable(tx)?;
     }
     reply.ok();
     Ok(())

@@ -56,9 +56,9 @@ pub(crate) fn read<'a>(
     action: Action,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    let (key, wall_ms) = (key(tx, args, 1)?, tx.options.wall_ms);
     if tx.is_leaderless() {
-        tx.perform(&Op::new(key.bytes, action)).write(reply);
+        tx.records().perform(&Op::new(key.bytes, action)).write(reply);
         return Ok(());
     }
     let (kind, held) = match action {
@@ -157,7 +157,7 @@ fn begin_copy(
     if is_free {
         tx.notify_if_replaced(to);
     }
-    tx.select(own);
+    tx.db = own;
     is_free
 }
 
@@ -181,7 +181,7 @@ pub(crate) fn usage<'a>(
 ) -> Done<'a> {
     let key = key(tx, args, 2)?;
     let exists = if tx.is_leaderless() {
-        tx.perform(&Op::new(key.bytes, Action::Exists)) == Answer::Integer(1)
+        tx.records().perform(&Op::new(key.bytes, Action::Exists)) == Answer::Integer(1)
     } else {
         tx.read_any(key).is_some()
     };
@@ -213,10 +213,10 @@ fn shown_slots(tx: &Tx<'_>) -> impl Fn(u32) -> bool + use<> {
 /// Returns a predicate for the records whose keys the request's user is shown: those that have not expired and that the
 /// user may see.
 fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
-    let (rights, newer, db, wall_ms) = (tx.rights, tx.newer_rights.clone(), tx.db, tx.wall_ms);
+    let (caller, db, wall_ms) = (tx.caller.clone(), tx.db, tx.options.wall_ms);
     move |record| {
-        let rights = newer.as_deref().or(rights);
-        record.visible(wall_ms).is_some() && rights.is_none_or(|rights| rights.sees(db, record.key))
+        record.visible(wall_ms).is_some()
+            && caller.rights().is_none_or(|it| it.sees(db, record.key))
     }
 }
 
@@ -229,8 +229,8 @@ fn occupied_slots(tables: &Tables, db: StrongDb, from: u32) -> impl Iterator<Ite
 pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (is_shown, db, pattern) = (viewer(tx), tx.db, word(args, 1));
     let keys = tx.tables().counts(db).keys as usize;
-    tx.charge(keys, 0);
-    let (meter, size_max) = (&tx.meter, tx.limits.reply_size_max);
+    tx.outcome.charge(keys, 0);
+    let (meter, size_max) = (&tx.meter, tx.options.limits.reply_size_max);
     let (has_slot, tables, mut found, mut count) =
         (shown_slots(tx), tx.peek_tables(), OutBuf::new(), 0);
     for slot in occupied_slots(tables, db, 0).filter(|slot| has_slot(*slot)) {
@@ -252,11 +252,11 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 
 pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let server::ScanOptions { cursor, pattern, count, kind } = server::scan_options(args)?;
-    let (is_shown, db, size_max) = (viewer(tx), tx.db, tx.limits.reply_size_max);
+    let (is_shown, db, size_max) = (viewer(tx), tx.db, tx.options.limits.reply_size_max);
     let (shown, slots, cursor) = (tx.shown_slots(), tx.tables().slots(), ScanCursor(cursor));
     // If the request was routed here by its cursor, the scan stops at the first slot of another shard, so that the next
     // cursor leads to that shard.
-    let own = shown.as_ref().filter(|_| tx.scope.slot.is_some() && !tx.scope.speaks_cluster);
+    let own = shown.as_ref().filter(|_| tx.request.slot.is_some() && !tx.caller.speaks_cluster);
     let mut ends = own.into_iter().flat_map(SlotSet::ranges).map(|range| range.end);
     let end = ends.find(|end| *end > cursor.slot()).unwrap_or(slots).min(slots);
     // The page ends early if it would get too large.
@@ -275,7 +275,7 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
         found.len() < page_size && meter.result().is_ok()
     });
     let next = if next.0 == 0 && end < slots { ScanCursor::at(end) } else { next };
-    tx.charge(read, 0);
+    tx.outcome.charge(read, 0);
     tx.meter.result()?;
     reply.array(2);
     reply.bulk(next.0.to_string().as_bytes());
@@ -311,7 +311,7 @@ pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) 
     let (is_shown, has_slot, db) = (viewer(tx), shown_slots(tx), tx.db);
     let keys = tx.tables().counts(db).keys as usize;
     for _ in 0..DRAWS_MIN + keys.min(TRIED_MAX) / KEYS_PER_DRAW {
-        tx.charge(1, 0);
+        tx.outcome.charge(1, 0);
         let bits = tx.rng.bits();
         let Some((slot, record)) = tx.tables().draw(db, bits) else { break };
         if has_slot(slot) && is_shown(&record) {
@@ -338,7 +338,7 @@ pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) 
             break;
         }
     }
-    tx.charge(tried, 0);
+    tx.outcome.charge(tried, 0);
     match chosen {
         Some((_, key)) => reply.key(&key),
         None => reply.null(),

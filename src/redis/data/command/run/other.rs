@@ -31,7 +31,7 @@ pub(crate) fn echo<'a>(_: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'
 }
 
 pub(crate) fn time<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    Answer::time(tx.wall_ms).write(reply);
+    Answer::time(tx.options.wall_ms).write(reply);
     Ok(())
 }
 
@@ -42,9 +42,9 @@ pub(crate) fn lolwut<'a>(_: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
 /// INFO in a script. In a transaction, the client's node answers it.
 pub(crate) fn info<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let node = tx.info().ok_or(Fixed("ERR INFO is not available here"))?;
-    let speaks_cluster = tx.scope.speaks_cluster;
+    let speaks_cluster = tx.caller.speaks_cluster;
     reply.lines(&node.render(args.from(1), tx.tables(), speaks_cluster).map_err(Fixed)?);
-    tx.charge(INFO_KEYS, 0);
+    tx.outcome.charge(INFO_KEYS, 0);
     Ok(())
 }
 

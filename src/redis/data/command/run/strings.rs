@@ -33,7 +33,12 @@ pub(crate) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
 
 pub(crate) fn set<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     if args.len() > 3 {
-        return set_if(tx, (args, 2), strings::set_options(args, tx.limits.value_size_max)?, reply);
+        return set_if(
+            tx,
+            (args, 2),
+            strings::set_options(args, tx.options.limits.value_size_max)?,
+            reply,
+        );
     }
     let value = value(tx, args, 2)?;
     tx.overwrite(key(tx, args, 1)?, value);
@@ -70,7 +75,7 @@ fn set_if<'a>(
     let is_blind =
         condition == Condition::Always && answer == SetReply::Outcome && expiry != Expiry::Keep;
     if is_blind && tx.is_leaderless() {
-        tx.set_record(key, value, expiry);
+        tx.records().set(key.bytes, value, expiry);
         reply.ok();
         return Ok(());
     }
@@ -134,7 +139,7 @@ pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 
 pub(crate) fn delex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (condition, key) =
-        (strings::del_ex_condition(args, tx.limits.value_size_max)?, key(tx, args, 1)?);
+        (strings::del_ex_condition(args, tx.options.limits.value_size_max)?, key(tx, args, 1)?);
     let not_a_string = Fixed("ERR Key should be of string type if conditions are specified");
     let is_met = !condition.compares() || condition.is_met(tx.get(key).map_err(|_| not_a_string)?);
     count(is_met && tx.delete(key), reply)
@@ -174,13 +179,13 @@ fn check_reply_size(tx: &Tx<'_>, keys: Args<'_>) -> Done<'static> {
 }
 
 pub(crate) fn mset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    put_all(tx, strings::pairs(args, tx.limits.value_size_max)?);
+    put_all(tx, strings::pairs(args, tx.options.limits.value_size_max)?);
     reply.ok();
     Ok(())
 }
 
 pub(crate) fn msetnx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let pairs = strings::pairs(args, tx.limits.value_size_max)?;
+    let pairs = strings::pairs(args, tx.options.limits.value_size_max)?;
     let is_free = pairs.pairs().all(|(key, _)| tx.meet(tx.key(key)).is_none());
     if is_free {
         put_all(tx, pairs);
@@ -189,9 +194,10 @@ pub(crate) fn msetnx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(crate) fn msetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (pairs, condition, expiry) = strings::mset_ex_options(args, tx.limits.value_size_max)?;
+    let (pairs, condition, expiry) =
+        strings::mset_ex_options(args, tx.options.limits.value_size_max)?;
     if condition == Condition::Always && expiry != Expiry::Keep && tx.is_leaderless() {
-        pairs.pairs().for_each(|(key, value)| tx.set_record(tx.key(key), value, expiry));
+        pairs.pairs().for_each(|(key, value)| tx.records().set(key, value, expiry));
         return count(true, reply);
     }
     let meets = |(key, _)| condition.is_met(tx.meet(tx.key(key)).map(|(_, held)| held));
@@ -266,7 +272,7 @@ pub(crate) fn incrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
 pub(crate) fn append<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (more, key) = (value(tx, args, 2)?, key(tx, args, 1)?);
     let size = tx.get_part(key)?.map_or(0, |held| held.value.len());
-    if size + more.len() > tx.limits.value_size_max {
+    if size + more.len() > tx.options.limits.value_size_max {
         return Err(Fixed(TOO_LONG));
     }
     tx.splice((key, size), size, more);
@@ -275,7 +281,7 @@ pub(crate) fn append<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 
 pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let ((offset, part), key) =
-        (strings::overwritten(args, tx.limits.value_size_max)?, key(tx, args, 1)?);
+        (strings::overwritten(args, tx.options.limits.value_size_max)?, key(tx, args, 1)?);
     if part.is_empty() && tx.is_leaderless() {
         return read(tx, args, Action::Strlen, reply);
     }
@@ -306,6 +312,6 @@ pub(crate) fn lcs<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
     }
     tx.meter.allocate(memory)?;
     // A thousand cells take about as long as one key lookup.
-    tx.charge(cells.min(lcs::CELLS_MAX) / 1000, 0);
+    tx.outcome.charge(cells.min(lcs::CELLS_MAX) / 1000, 0);
     Ok(())
 }

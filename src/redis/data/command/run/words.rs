@@ -29,7 +29,7 @@ pub(in crate::command) fn value<'a>(
     args: Args<'a>,
     index: usize,
 ) -> Result<&'a [u8], CommandError<'a>> {
-    checked_value(word(args, index), tx.limits.value_size_max)
+    checked_value(word(args, index), tx.options.limits.value_size_max)
 }
 
 #[inline(always)]

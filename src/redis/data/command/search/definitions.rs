@@ -72,7 +72,9 @@ pub(super) fn drop_index<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let Members { keys, rest } = if deletes { members::find(tx, &definition)? } else { none };
     tx.drop_index(definition.name(), &keys, rest.is_none());
     if let Some(state) = rest {
-        tx.run_again(state);
+        // The command blocks for no key, and runs again in a moment.
+        tx.wait(std::iter::empty(), None, state);
+        tx.outcome.recheck_after(1);
         return Ok(());
     }
     reply.ok();
@@ -121,7 +123,7 @@ pub(super) fn list<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Do
 /// Like KEYS, this leaves out what the user may not see.
 pub(super) fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let mut indexes = Vec::from_iter(tx.libraries().indexes().cloned());
-    if tx.rights().is_some() {
+    if tx.caller.rights().is_some() {
         indexes.retain(|it| it.index().is_some_and(|index| rights::may_inspect(tx, args, &index)));
     }
     reply.array(indexes.len());

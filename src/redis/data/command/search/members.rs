@@ -39,8 +39,9 @@ pub(super) struct Members {
 /// a slower clock still has them until the expiry is logged.
 pub(super) fn find(tx: &mut Tx<'_>, definition: &Definition) -> Checked<'static, Members> {
     waiting::run_slice(tx, definition.name());
-    let is_sliced = tx.may_block && tx.shown_slots().is_none();
-    let at_once_max = if is_sliced { tx.index_slice / BYTES_PER_DOCUMENT } else { usize::MAX };
+    let is_sliced = tx.may_block() && tx.shown_slots().is_none();
+    let at_once_max =
+        if is_sliced { tx.options.index_slice / BYTES_PER_DOCUMENT } else { usize::MAX };
     let index = ready(tx.peek_tables(), definition);
     let mut members = match index.filter(|index| index.contents.document_count() <= at_once_max) {
         Some(index) => Members { keys: listed(index, tx.peek_tables()), rest: None },
@@ -74,17 +75,17 @@ fn scanned(tx: &Tx<'_>, definition: &Definition, is_sliced: bool) -> Checked<'st
     let index = tx.peek_tables().indexes().get(definition.name());
     let (number, removal_steps) =
         index.map_or((0, 0), |index| (index.number, index.contents.removal_steps()));
-    let next = tx.block_state().and_then(|state| decode(state, number)).unwrap_or_default();
+    let next = tx.options.block_state.and_then(|state| decode(state, number)).unwrap_or_default();
     let (mut scan, mut keys) = (Scan { next: Some(next), found: Vec::new() }, Vec::new());
-    let mut work = Pace::slice(tx.index_slice);
+    let mut work = Pace::slice(tx.options.index_slice);
     while let Some(next) = scan.next {
         if work.is_spent() && is_sliced {
-            return Ok(match tx.block_state() {
+            return Ok(match tx.options.block_state {
                 Some(_) => Members { keys, rest: Some(encode(number, next)) },
                 None => Members { keys: Vec::new(), rest: Some(Vec::new()) },
             });
         } else if work.is_spent() {
-            work = Pace::slice(tx.index_slice);
+            work = Pace::slice(tx.options.index_slice);
         }
         let steps = work.total();
         scan_page(tx.peek_tables(), definition, &mut scan, &mut work, removal_steps);
@@ -111,9 +112,15 @@ fn is_member(tx: &Tx<'_>, definition: &Definition, key: &[u8]) -> Checked<'stati
     let (mut work, mut is_member) = (Work::new(steps, steps), Some(true));
     work.set_scratch_max(tx.meter.size_left().max(SCRATCH_MIN));
     let (whole, paths) = (tables.whole(StrongDb::FIRST, record), || definition.paths());
-    read(whole, kind_of(definition), tx.wall_ms, (&paths, &Meter::unlimited()), &mut |document| {
-        is_member = search::is_in_index(definition, key, document, &mut work);
-    });
+    read(
+        whole,
+        kind_of(definition),
+        tx.options.wall_ms,
+        (&paths, &Meter::unlimited()),
+        &mut |document| {
+            is_member = search::is_in_index(definition, key, document, &mut work);
+        },
+    );
     tx.meter.spend(work.total())?;
     Ok(is_member.ok_or_else(|| tx.meter.exceed(tx.meter.too_large()))?)
 }

@@ -117,14 +117,14 @@ pub fn client(rights: Option<&dyn Rights>, wall_ms: u64, size_max: usize, rng: &
 fn client_of(tx: &mut Tx<'_>) -> Client {
     let rng = &mut Rng::new(tx.rng.bits());
     Client {
-        is_remote: tx.is_forwarded,
-        ..client(tx.rights(), tx.wall_ms, tx.limits.reply_size_max, rng)
+        is_remote: tx.options.is_forwarded,
+        ..client(tx.caller.rights(), tx.options.wall_ms, tx.options.limits.reply_size_max, rng)
     }
 }
 
 /// FT.SEARCH, FT.AGGREGATE, FT.TAGVALS and FT.INFO.
 pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    if let Some(ticket) = tx.search.take()
+    if let Some(ticket) = tx.request.search.take()
         && follow(tx, ticket, args, reply, true)
     {
         return Ok(());
@@ -145,7 +145,7 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
     let view = View { query: &query, document, meter: &PausingMeter::never(&tx.meter) };
     let unwritten = tx.meter.killable(|| view.run(index, args, reply));
     // The work of a query is not known, but it reads at most the whole index.
-    tx.charge(0, index.memory() as usize);
+    tx.outcome.charge(0, index.memory() as usize);
     tx.meter.result()?;
     write_rest(tx, unwritten, args, reply);
     Ok(())
@@ -173,13 +173,13 @@ fn prepare<'a>(tx: &Tx<'_>, called: &Spec, args: Args<'a>) -> Checked<'a, (usize
     let index = &tables.indexes().all[at];
     let query = Query {
         kind: documents::kind_of(index.definition()),
-        wall_ms: tx.wall_ms,
+        wall_ms: tx.options.wall_ms,
         slots: tx.shown_slots().filter(|_| !planted(Mutant::SearchesAllSlots)),
         slot_count: tables.slots(),
         readable: rights::check_read(tx, called, args, index.definition())?,
-        size_max: tx.limits.reply_size_max,
+        size_max: tx.options.limits.reply_size_max,
         progress: index.progress(tables.slots()),
-        is_part: tx.scope.asked.is_some(),
+        is_part: tx.caller.asked.is_some(),
     };
     Ok((at, query))
 }
@@ -193,7 +193,7 @@ fn begin(
     reply: &ReplyWriter<'_>,
 ) -> Ticket {
     let (slice, style, mut words) = (tx.search_slice(), reply.style(), Stored::default());
-    let meter = Meter::new(&tx.limits, tx.clock, None);
+    let meter = Meter::new(&tx.options.limits, tx.options.clock, None);
     // A copy that does not fit ends the search at its first step.
     _ = meter.allocate(args.size());
     words.push(args);
@@ -219,14 +219,14 @@ fn follow(
     has_paused: bool,
 ) -> bool {
     if tx.peek_tables().indexes().searches.is_running(&ticket) {
-        tx.await_search(ticket);
+        tx.request.await_index(Some(ticket));
         return true;
     }
     let Some(ended) = tx.update_indexes(|_, indexes| indexes.searches.take(&ticket)) else {
         return false;
     };
     if has_paused {
-        tx.search_nanos = ended.nanos;
+        tx.outcome.search_nanos = ended.nanos;
     }
     match ended.answer {
         Ok(Answer { reply: written, unwritten: None }) => reply.one_written(written.pending()),

@@ -29,7 +29,7 @@ pub(super) fn check_change(
     index: &Definition,
 ) -> Checked<'static, ()> {
     let is_allowed =
-        tx.rights().is_none_or(|it| it.updates_prefixes(tx.db, request, index.prefixes()));
+        tx.caller.rights().is_none_or(|it| it.updates_prefixes(tx.db, request, index.prefixes()));
     if !is_allowed && !planted(Mutant::ChangesAnyIndex) {
         return Err(Fixed(MAY_NOT_CHANGE));
     }
@@ -37,7 +37,7 @@ pub(super) fn check_change(
 }
 
 pub(super) fn may_inspect(tx: &Tx<'_>, request: Args<'_>, index: &Definition) -> bool {
-    tx.rights().is_none_or(|it| it.reads_prefixes(tx.db, request, index.prefixes()))
+    tx.caller.rights().is_none_or(|it| it.reads_prefixes(tx.db, request, index.prefixes()))
 }
 
 /// Checks a request that reads an index. Returns a filter if the index may have documents that the user can't read.
@@ -53,6 +53,6 @@ pub(super) fn check_read(
     if !matches!(called.name, "ft.aggregate" | "ft.search") {
         return Err(Fixed(MAY_NOT_INSPECT));
     }
-    let rights = tx.rights().filter(|_| !planted(Mutant::SearchesHiddenDocuments));
+    let rights = tx.caller.rights().filter(|_| !planted(Mutant::SearchesHiddenDocuments));
     Ok(rights.map(|rights| rights.readable_keys(tx.db, request)))
 }

@@ -43,7 +43,7 @@ pub(super) fn catch_up(tx: &mut Tx<'_>, called: &Spec, args: Args<'_>) -> Checke
     tx.follow_definitions();
     let index = tx.peek_tables().indexes().get(name);
     let state = index.map(|index| (index.number, index.is_behind()));
-    match state.zip(tx.first_own_index) {
+    match state.zip(tx.request.nesting.as_ref().map(|nesting| nesting.first_own_index)) {
         Some(((number, is_behind), first_own)) if number >= first_own || !is_behind => {
             finish(tx, name)?
         }
@@ -55,22 +55,23 @@ pub(super) fn catch_up(tx: &mut Tx<'_>, called: &Spec, args: Args<'_>) -> Checke
     }
     let waits = must_wait(tables, called, args);
     if waits {
-        tx.await_index();
+        tx.request.await_index(None);
+        tx.outcome.end_turn();
     }
     Ok(!waits)
 }
 
 /// Works on an index for about as long as a turn would.
 pub(super) fn run_slice(tx: &mut Tx<'_>, name: &[u8]) {
-    let slices = if tx.is_forwarded { FORWARDED_SLICES } else { 1 };
+    let slices = if tx.options.is_forwarded { FORWARDED_SLICES } else { 1 };
     let (_, steps) = work_on(tx, name, slices, false);
-    tx.charge(0, steps);
+    tx.outcome.charge(0, steps);
 }
 
 fn finish(tx: &mut Tx<'_>, name: &[u8]) -> Checked<'static, ()> {
     loop {
         let (progress, steps) = work_on(tx, name, 1, true);
-        tx.charge(0, steps);
+        tx.outcome.charge(0, steps);
         // A slice may only have freed memory, which takes no steps.
         tx.meter.spend(steps + 1)?;
         match progress {
@@ -82,8 +83,12 @@ fn finish(tx: &mut Tx<'_>, name: &[u8]) -> Checked<'static, ()> {
 }
 
 fn work_on(tx: &mut Tx<'_>, name: &[u8], slices: usize, skips_rest: bool) -> (Progress, usize) {
-    let preparation =
-        Preparation { wall_ms: tx.wall_ms, slice: tx.index_slice, slices, skips_rest };
+    let preparation = Preparation {
+        wall_ms: tx.options.wall_ms,
+        slice: tx.options.index_slice,
+        slices,
+        skips_rest,
+    };
     let (of_searches, can_pause) = (tx.search_slice(), tx.can_pause());
     tx.update_indexes(|tables, indexes| {
         let Some(at) = indexes.position_of(name) else { return (Progress::Done, 0) };

@@ -90,7 +90,7 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
     }
     let ms = number(args, 2)?;
     let ms = u64::try_from(ms).map_err(|_| Fixed("ERR Invalid TTL value, must be >= 0"))?;
-    let since_ms = if options.is_absolute { 0 } else { tx.wall_ms };
+    let since_ms = if options.is_absolute { 0 } else { tx.options.wall_ms };
     let end = (ms > 0).then(|| since_ms.saturating_add(ms).min(i64::MAX as u64));
     let built = match load(tx, word(args, 3))? {
         Value::String(string) => Err(string),
@@ -113,13 +113,13 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
 }
 
 fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
-    let memory = tx.memory_for_result();
+    let memory = tx.options.memory_for_result();
     let (size_max, left) =
-        (memory.unwrap_or(tx.limits.changes_size_max), tx.meter.size_left() / COPIES);
+        (memory.unwrap_or(tx.options.limits.changes_size_max), tx.meter.size_left() / COPIES);
     let value = match rdb::load(payload, size_max.min(left) as u64) {
         Ok(Ok(value)) => value,
         Ok(Err(Unfit::Empty)) | Err(BadPayload::Malformed) => return Err(Fixed(MALFORMED)),
-        Ok(Err(Unfit::TooLarge)) if left < size_max.min(tx.limits.value_size_max) => {
+        Ok(Err(Unfit::TooLarge)) if left < size_max.min(tx.options.limits.value_size_max) => {
             return Err(tx.meter.too_large().into());
         }
         Ok(Err(Unfit::TooLarge)) if memory.is_some() => return Err(Fixed(EXCEEDS_MEMORY)),
@@ -129,7 +129,7 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
             return Err(Fixed("ERR DUMP payload version or checksum are wrong"));
         }
     };
-    tx.charge(0, value.size());
+    tx.outcome.charge(0, value.size());
     match &value {
         Value::Hash(all, _) | Value::List(all) | Value::Set(all) => {
             charge_collection(&tx.meter, all.len(), value.size())
@@ -148,7 +148,7 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
         Value::Stream(stream) => stream.fields.iter().map(<[u8]>::len).max(),
         Value::String(string) => Some(string.len()),
     };
-    if longest > Some(tx.limits.value_size_max) {
+    if longest > Some(tx.options.limits.value_size_max) {
         return Err(Fixed(TOO_LARGE));
     }
     if value.has_duplicates() { Err(Fixed(MALFORMED)) } else { Ok(value) }

@@ -49,7 +49,7 @@ pub(super) struct Scan<'a> {
 impl<'a> Scan<'a> {
     /// Parses only the cursor, which Redis validates before it looks up the key.
     pub(super) fn new(tx: &Tx<'_>, args: Args<'a>) -> Checked<'a, Self> {
-        let reply_size_max = tx.limits.reply_size_max;
+        let reply_size_max = tx.options.limits.reply_size_max;
         Ok(Self {
             cursor: cursor(word(args, 2))?,
             reply_size_max,

@@ -83,7 +83,7 @@ pub(super) fn timeout<'a>(tx: &Tx<'_>, text: &[u8]) -> Checked<'a, Option<u64>> 
     let ms = (seconds * 1000.0).ceil();
     if ms < 0.0 {
         Err(Fixed("ERR timeout is negative"))
-    } else if ms + tx.wall_ms as f64 >= i64::MAX as f64 {
+    } else if ms + tx.options.wall_ms as f64 >= i64::MAX as f64 {
         Err(Fixed("ERR timeout is out of range"))
     } else {
         Ok((ms > 0.0).then_some(ms as u64))

@@ -3,14 +3,15 @@
 use std::num::NonZeroU64;
 
 use super::{
-    Expired, TURN_KEYS, Tx,
+    Expired, Tx,
     keys::{Place, WRONG_TYPE},
+    outcome::TURN_KEYS,
 };
 use crate::{
     command::{
-        CommandError, Spec,
+        CommandError,
         types::{
-            hashes, prefetch,
+            hashes,
             propagation::{Edited, encode_note},
         },
     },
@@ -33,7 +34,7 @@ use base::{
     buffer::Shared,
     meter::Meter,
     probe::{Mutant, planted},
-    proto::{Args, reply::ReplyWriter},
+    proto::reply::ReplyWriter,
     record::Version,
 };
 
@@ -57,7 +58,7 @@ struct LoggedEdit {
 }
 
 /// Methods that read collections.
-impl<'a> Tx<'a> {
+impl Tx<'_> {
     /// Looks up the collection of a key, for a command that may change it.
     ///
     /// # Errors
@@ -112,13 +113,10 @@ impl<'a> Tx<'a> {
         record.visible(self.due_ms)
     }
 
-    /// Prefetches the places of the members that some requests are about to look up. Each comes with its likely key.
-    #[inline]
-    pub(crate) fn prefetch_members<'r>(
-        &self,
-        requests: impl Iterator<Item = (&'r Spec, Args<'r>, Key<'r>)>,
-    ) {
-        prefetch::members(self.tables, self.db, requests);
+    /// Returns the size above which the elements of a reply are written in slices.
+    #[inline(always)]
+    pub(crate) const fn whole_size_max(&self) -> usize {
+        if self.request.nesting.is_some() { usize::MAX } else { self.options.whole_size_max }
     }
 
     /// Fills the list that `reply` has just started with elements of a collection that this command has looked up. The
@@ -133,8 +131,12 @@ impl<'a> Tx<'a> {
     ) -> Checked<()> {
         let before = reply.size();
         let excerpt = self.peek(key).and_then(|held| Excerpt::begin(held, some, show, reply));
-        self.excerpts.extend(excerpt.map(|excerpt| (before, excerpt)));
+        self.request.excerpts.extend(excerpt.map(|excerpt| (before, excerpt)));
         Ok(())
+    }
+
+    pub(crate) const fn may_block(&self) -> bool {
+        self.options.may_block && self.request.nesting.is_none()
     }
 
     /// Called by a blocking command that has found nothing in its keys. Returns true if the request blocks: the command
@@ -146,31 +148,21 @@ impl<'a> Tx<'a> {
         timeout_ms: Option<u64>,
         state: Vec<u8>,
     ) -> bool {
-        if self.may_block {
-            self.needs_leader |= !self.leads();
+        if self.may_block() {
+            if !self.options.leads() {
+                self.stop();
+            }
             let needs = needs.map(|(key, need)| (key.into(), need)).collect();
-            self.wait = Some(Wait { db: self.db, needs, timeout_ms, recheck_ms: None, state });
+            self.outcome.wait =
+                Some(Wait { db: self.db, needs, timeout_ms, recheck_ms: None, state });
         }
-        self.may_block
-    }
-
-    /// Blocks a command that works in slices, for no key. It runs again in a moment, with this state.
-    pub(crate) fn run_again(&mut self, state: Vec<u8>) {
-        self.wait(std::iter::empty(), None, state);
-        self.recheck_after(1);
-    }
-
-    /// Has the command that has just blocked with a [`Need::IdleEntry`] run again after `ms`.
-    pub(crate) const fn recheck_after(&mut self, ms: u64) {
-        if let Some(wait) = &mut self.wait {
-            wait.recheck_ms = Some(ms);
-        }
+        self.may_block()
     }
 
     /// Called when a pending entry of a stream gets a delivery time in the past. The clients that wait for idle entries
     /// of that stream are run again, because their timers may now be too late.
     pub(crate) fn on_backdated(&mut self, key: Key<'_>) {
-        if let Some(waiters) = &mut self.waiters {
+        if let Some(waiters) = &mut self.options.waiters {
             waiters.schedule(self.db, key, |need| matches!(need, Need::IdleEntry(..)));
         }
     }
@@ -193,13 +185,8 @@ impl<'a> Tx<'a> {
         mut keys: impl Iterator<Item = &'k [u8]>,
         kind: Kind,
     ) -> bool {
-        self.block_state.is_some()
+        self.options.block_state.is_some()
             && keys.all(|key| self.meet(self.key(key)).is_none_or(|(held, _)| held != Some(kind)))
-    }
-
-    /// Returns the state that the command passed to [`Tx::wait`], if it is being run again.
-    pub(crate) const fn block_state(&self) -> Option<&'a [u8]> {
-        self.block_state
     }
 
     #[inline(always)]
@@ -233,7 +220,7 @@ impl Tx<'_> {
         match self.tables.edited(self.db, key) {
             _ if edit.is_empty() => {}
             // On a node other than the leader, the command may have treated a key as absent that has only expired.
-            _ if !self.leads() => self.needs_leader = true,
+            _ if !self.options.leads() => self.stop(),
             Some(held) => self.use_up((key, held), held.stamp.1, edit),
             None => {
                 assert!(self.tables.find(self.db, key).is_none(), "a string is edited");
@@ -251,20 +238,24 @@ impl Tx<'_> {
         edit: &mut Edit,
         command: impl IntoIterator<Item = &'w [u8]>,
     ) {
-        if !self.propagates || !self.leads() || edit.is_empty() || self.peek(key).is_none() {
+        if !self.options.propagates
+            || !self.options.leads()
+            || edit.is_empty()
+            || self.peek(key).is_none()
+        {
             return self.edit(key, head, edit);
         }
         encode_note(self.changes, |commands| commands.command(&Vec::from_iter(command)));
-        self.propagates = false;
+        self.options.propagates = false;
         self.edit(key, head, edit);
-        self.propagates = true;
+        self.options.propagates = true;
     }
 
     /// Logs an edit without steps for a command that writes what the collection already holds. As in Redis, that counts
     /// as a change for WATCH, tracking and keyspace events.
     pub(crate) fn edit_in_vain(&mut self, key: Key<'_>) {
-        if !self.leads() {
-            self.needs_leader = true;
+        if !self.options.leads() {
+            self.stop();
         } else if let Some(held) = self.tables.edited(self.db, key) {
             self.edit_at((key, held), held.stamp.1, Steps::default());
         }
@@ -276,13 +267,12 @@ impl Tx<'_> {
         let Some(held) = self.tables.edited(self.db, key).filter(|_| !edit.is_empty()) else {
             return;
         };
-        if !self.leads() {
-            self.needs_leader = true;
-            return;
+        if !self.options.leads() {
+            return self.stop();
         }
-        let waiters = self.waiters.take();
+        let waiters = self.options.waiters.take();
         self.use_up((key, held), held.stamp.1, edit);
-        self.waiters = waiters;
+        self.options.waiters = waiters;
         self.tables.record_quiet_edit((self.db, key), held.stamp.0);
     }
 
@@ -347,7 +337,7 @@ impl Tx<'_> {
                 if !self.may_allocate(size, freed as usize) {
                     return;
                 }
-                self.work.1 += size;
+                self.outcome.work.bytes += size;
                 Copied::String
             };
             let from = (own, from.bytes, copied);
@@ -399,8 +389,8 @@ impl Tx<'_> {
             return None;
         }
         let (db, base, version) = (self.db, Base::of(held.stamp.0), self.next_version()?);
-        self.work.1 += steps.0.len();
-        if self.propagates {
+        self.outcome.work.bytes += steps.0.len();
+        if self.options.propagates {
             self.log_commands(key, steps, [held.stamp.1, expires_at_ms]);
         }
         Change::Edit { db, version, key: key.bytes, base, expires_at_ms, steps }
@@ -415,7 +405,7 @@ impl Tx<'_> {
         let held = self.tables.collection(self.db, found);
         let held = held.filter(|held| held.elements.len() >= LargeLoss::ELEMENTS_MIN);
         let elements = held.map_or(0, crate::command::types::len);
-        if elements >= LargeLoss::ELEMENTS_MIN && self.leads() {
+        if elements >= LargeLoss::ELEMENTS_MIN && self.options.leads() {
             LargeLoss { elements: elements as u64 }.encode(self.changes);
         }
     }
@@ -441,7 +431,7 @@ impl Tx<'_> {
             let edited = Edited { key: key.bytes, before, steps, expiry };
             encode_note(self.changes, |commands| edited.write(commands));
         }
-        self.work.1 += self.changes.len() - start;
+        self.outcome.work.bytes += self.changes.len() - start;
     }
 
     #[inline(always)]
@@ -472,27 +462,29 @@ impl Tx<'_> {
     #[cold]
     pub(super) fn expire_fields(&mut self, key: Key<'_>, found: Found) -> Place {
         let held = self.tables.collection(self.db, found);
-        let Some(hash) = held.filter(|_| self.leads() && !self.only_hides()) else {
-            self.needs_leader |= !self.only_hides() && !planted(Mutant::HidesFieldAlone);
+        let Some(hash) = held.filter(|_| self.options.leads() && !self.only_hides()) else {
             let is_over = held.is_some_and(|hash| hashes::is_empty(self.as_of_now(hash)));
+            if !self.only_hides() && !planted(Mutant::HidesFieldAlone) {
+                self.stop();
+            }
             return Place { found: Some(found), is_over };
         };
         let watched = self.tables.record(self.db, found).version;
-        let limit = FIELDS_MIN + TURN_KEYS.saturating_sub(self.work.0) / KEYS_PER_FIELD;
+        let limit = FIELDS_MIN + TURN_KEYS.saturating_sub(self.outcome.work.keys) / KEYS_PER_FIELD;
         let (count, removal) = hashes::expire(hash, self.due_ms, limit);
         let (head, start) = (hash.head, self.changes.len());
         if let Some(mut removal) = removal {
-            self.work.0 += removal.count * KEYS_PER_FIELD;
+            self.outcome.work.keys += removal.count * KEYS_PER_FIELD;
             self.edit(key, head, &mut removal.edit);
             self.set_deadline(key, removal.deadline);
         } else {
             self.remove_unasked(key, Removal::Expired);
         }
-        if self.events.is_on() {
+        if self.options.events.is_on() {
             let changes = Change::all(&self.changes[start..]).flatten();
             self.expiries.extend(changes.filter_map(|change| change.version()));
         }
-        self.expired += Expired { keys: 0, fields: count as u64 };
+        self.outcome.expired += Expired { keys: 0, fields: count as u64 };
         let found = self.tables.find(self.db, key);
         if count > 0 {
             self.notify((Events::HASH, "hexpired"), key);

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Mode, Rights, Tx, options::lift_of};
+use super::{Caller, Mode, Tx, options::lift_of};
 use crate::audit::{Flush, FlushKind};
 use crate::messages::Events;
 use crate::store::{
@@ -18,7 +18,7 @@ use base::{
     record::Version,
     shards::{Catalog, ShardId, SlotSet, creation_key, is_user},
 };
-use store::strong::{Pace, Slice, Ticket};
+use store::strong::{Pace, Slice};
 
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
 /// the tables of all slots, which take ten times as much memory.
@@ -33,12 +33,8 @@ const VERSION_MARGIN: u64 = 1 << 33;
 
 impl Tx<'_> {
     pub(crate) fn flush(&mut self, db: StrongDb) {
-        match self
-            .scope
-            .asked
-            .filter(|_| !planted(Mutant::FlushesUnasked))
-            .zip(self.tables.shard_state())
-        {
+        let asked = self.caller.asked.filter(|_| !planted(Mutant::FlushesUnasked));
+        match asked.zip(self.tables.shard_state()) {
             Some((asked, shard_state)) => {
                 self.flush_share(db, asked, &shard_state.served().without(asked))
             }
@@ -81,13 +77,13 @@ impl Tx<'_> {
             return;
         }
         // A slot move in progress must be able to tell a flush from other deletions.
-        if counts.bytes > u64::from(slots) * DELETED_PER_SLOT || self.scope.is_sharded {
-            self.charge(slots as usize / SLOTS_PER_KEY, 0);
+        if counts.bytes > u64::from(slots) * DELETED_PER_SLOT || self.is_sharded {
+            self.outcome.charge(slots as usize / SLOTS_PER_KEY, 0);
             self.on_change_of_all(db);
             return self.change(None, |_, version| Change::Flush { db, version });
         }
         let keys: Vec<_> = self.tables.records_of(db).map(|record| record.key.to_vec()).collect();
-        self.charge(keys.len(), 0);
+        self.outcome.charge(keys.len(), 0);
         let own = std::mem::replace(&mut self.db, db);
         keys.iter().for_each(|key| self.remove(self.key(key)));
         self.db = own;
@@ -95,9 +91,10 @@ impl Tx<'_> {
 
     /// Logs who has sent the flush or swap whose changes follow.
     pub(crate) fn sign(&mut self, kind: FlushKind) {
-        if let Some(signature) = self.author.filter(|_| self.leads()) {
-            Flush { kind, wall_ms: self.wall_ms, author: signature.author() }.encode(self.changes);
-            self.has_signed = true;
+        if let Some(signature) = self.caller.author.filter(|_| self.options.leads()) {
+            Flush { kind, wall_ms: self.options.wall_ms, author: signature.author() }
+                .encode(self.changes);
+            self.outcome.has_signed = true;
         }
     }
 
@@ -107,20 +104,19 @@ impl Tx<'_> {
     }
 
     fn on_change_of_all(&mut self, db: StrongDb) {
-        self.waiters.iter_mut().for_each(|waiters| waiters.on_change_of_all(db));
+        self.options.waiters.iter_mut().for_each(|waiters| waiters.on_change_of_all(db));
     }
 }
 
 /// The settings that a batch may change until its end.
-#[derive(Clone, Copy)]
-pub(in crate::tx) struct BeforeBatch {
+pub(in crate::tx) struct BeforeBatch<'a> {
     events: Events,
     propagates: bool,
-    all_are_strong: bool,
+    caller: Caller<'a>,
 }
 
 /// Methods for following a source.
-impl Tx<'_> {
+impl<'a> Tx<'a> {
     /// Returns the following state. The reply then depends on every change so far (L3).
     pub(crate) fn following(&mut self) -> &Following {
         self.tables().following()
@@ -129,20 +125,20 @@ impl Tx<'_> {
     /// Whether the shard follows a source, so that the running command must not write.
     #[inline]
     pub(in crate::tx) const fn refuses_writes(&self) -> bool {
-        self.tables.following().is_on() && !self.scope.is_in_batch
+        self.tables.following().is_on() && !self.caller.is_source
     }
 
     /// Whether the shard has no complete copy of its source, so that the running command must not read keys.
     #[inline]
     pub(in crate::tx) fn refuses_reads(&self) -> bool {
         self.tables.following().standing() == Standing::Copying
-            && !self.scope.is_in_batch
+            && !self.caller.is_source
             && !planted(Mutant::ServesIncompleteCopy)
     }
 
     pub(crate) fn start_following(&mut self, source: &str) {
         self.set_position(&[], source.as_bytes());
-        self.scope.is_guarded = true;
+        self.is_guarded = true;
     }
 
     pub fn stop_following(&mut self) {
@@ -159,16 +155,16 @@ impl Tx<'_> {
 
     /// Makes all later versions higher than those that the source will have assigned when this cluster takes over.
     pub(in crate::tx) fn raise_versions(&mut self, of_source: Version) {
-        let Mode::Leader { floor } = self.mode else { return };
+        let Mode::Leader { floor } = self.options.mode else { return };
         let own = floor.max(self.tables().version());
         let needed = of_source.hlc().saturating_add(VERSION_MARGIN);
         let Some(short) = needed.checked_sub(own.hlc()) else { return };
         // The second margin spares a change after each election of the source.
         let more = short.saturating_add(VERSION_MARGIN);
         let lift = lift_of(self.tables).saturating_add(more);
-        self.mode = Mode::Leader { floor: own }.lifted(more);
+        self.options.mode = Mode::Leader { floor: own }.lifted(more);
         self.set_position(Following::LIFT, &lift.to_le_bytes());
-        self.mode = Mode::Leader { floor };
+        self.options.mode = Mode::Leader { floor };
         if let Some(shard_state) = self.tables.shard_state().cloned() {
             self.set_shard_state(&shard_state);
         }
@@ -187,19 +183,17 @@ impl Tx<'_> {
     }
 
     /// Prepares for the commands of the source. They start in database 0, and no expiry time has passed for them: the
-    /// source has decided by its own clock that their keys exist. A standby copies all strong databases, also those
-    /// that clients can't select.
-    pub(in crate::tx) fn begin_batch(&mut self) -> BeforeBatch {
-        (self.scope.is_in_batch, self.due_ms, self.db) = (true, 0, StrongDb::FIRST);
-        let all_are_strong = self.all_are_strong;
-        self.all_are_strong |= self.tables.following().standby_source().is_some();
-        BeforeBatch { events: self.events, propagates: self.propagates, all_are_strong }
+    /// source has decided by its own clock that their keys exist.
+    pub(in crate::tx) fn begin_batch(&mut self) -> BeforeBatch<'a> {
+        (self.due_ms, self.db) = (0, StrongDb::FIRST);
+        let source = self.caller.source(self.tables.following().standby_source().is_some());
+        let caller = std::mem::replace(&mut self.caller, source);
+        BeforeBatch { events: self.options.events, propagates: self.options.propagates, caller }
     }
 
-    pub(in crate::tx) const fn end_batch(&mut self, before: BeforeBatch) {
-        (self.events, self.propagates) = (before.events, before.propagates);
-        self.all_are_strong = before.all_are_strong;
-        (self.scope.is_in_batch, self.due_ms) = (false, self.wall_ms);
+    pub(in crate::tx) fn end_batch(&mut self, before: BeforeBatch<'a>) {
+        (self.options.events, self.options.propagates) = (before.events, before.propagates);
+        (self.caller, self.due_ms) = (before.caller, self.options.wall_ms);
     }
 }
 
@@ -208,7 +202,8 @@ impl Tx<'_> {
     /// Selects the first staging database. The rest of the batch logs nothing for subscribers and Redis replicas.
     pub(in crate::tx) fn stage(&mut self) {
         self.set_following_field(Following::STAGING, &[1]);
-        (self.db, self.events, self.propagates) = (StrongDb::FIRST.staging(), Events::NONE, false);
+        (self.db, self.options.events, self.options.propagates) =
+            (StrongDb::FIRST.staging(), Events::NONE, false);
     }
 
     /// Replaces databases by their staging databases, and empties all staging databases.
@@ -243,7 +238,7 @@ impl Tx<'_> {
             }
             true
         });
-        self.charge(self.tables.slot(self.db, slot).0, 0);
+        self.outcome.charge(self.tables.slot(self.db, slot).0, 0);
         for key in &keys {
             let key = self.tables.key(key);
             self.remove(key);
@@ -256,8 +251,10 @@ impl Tx<'_> {
 impl Tx<'_> {
     /// Returns the libraries. The reply then depends on their last change (L3).
     pub fn libraries(&mut self) -> &Libraries {
-        self.needs_leader |= self.mode == Mode::Keyless;
-        self.saw = self.saw.max(self.tables.libraries().changed());
+        if self.options.mode.is_keyless() {
+            self.stop();
+        }
+        self.outcome.see(self.tables.libraries().changed());
         self.tables.libraries()
     }
 
@@ -288,7 +285,7 @@ impl Tx<'_> {
     /// Logs a [`Change::Library`]. Without a `stamp`, it raises the current one.
     fn change_library(&mut self, stamp: Option<Version>, name: &[u8], bytes: &[u8]) {
         let next = Version::from_bits(self.tables.libraries().stamp.to_bits().saturating_add(1));
-        self.charge(0, bytes.len());
+        self.outcome.charge(0, bytes.len());
         self.change(None, |_, version| {
             let stamp = stamp.unwrap_or_else(|| next.max(version));
             Change::Library { version, stamp, name, bytes }
@@ -306,7 +303,7 @@ impl Tx<'_> {
         if !planted(Mutant::SearchesUncommitted) {
             self.tables();
         }
-        self.is_unrepeatable = true;
+        self.outcome.is_unrepeatable = true;
         self.tables.update_indexes(update)
     }
 
@@ -320,34 +317,26 @@ impl Tx<'_> {
 
     /// Makes the running request fail with `error`, and undoes it.
     pub(crate) fn refuse(&mut self, error: &'static str) -> Exceeded {
-        self.lack_of_room = Some(error);
+        self.request.lack_of_room = Some(error);
         self.meter.exceed(self.meter.too_large())
     }
 
-    /// Returns the tables after [`Tx::update_indexes`] or [`Tx::tables`], without borrowing the `Tx` mutably.
+    /// Returns the tables without making the reply depend on them. Keys may be read from them only after
+    /// [`Tx::update_indexes`] or [`Tx::tables`].
+    #[inline]
     pub(crate) const fn peek_tables(&self) -> &Tables {
         self.tables
     }
 
-    /// Stops the request, which runs again when its index is built.
-    pub(crate) const fn await_index(&mut self) {
-        (self.needs_leader, self.awaits_index) = (true, true);
-        self.charge(super::TURN_KEYS + 1, 0);
-    }
-
-    /// Stops the request, which runs again when its search has ended.
-    pub(crate) fn await_search(&mut self, ticket: Ticket) {
-        (self.needs_leader, self.awaits_index, self.search) = (true, true, Some(ticket));
-    }
-
     /// Whether the running request can wait for a search. A transaction, a script and a follower's request can't.
     pub(crate) const fn can_pause(&self) -> bool {
-        self.first_own_index.is_none() && !self.is_forwarded
+        self.request.nesting.is_none() && !self.options.is_forwarded
     }
 
     pub(crate) fn search_slice(&self) -> Slice {
-        let (steps, size_left) = (Pace::search_steps(self.index_slice), self.meter.size_left());
-        Slice { steps, clock: self.clock, size_left }
+        let (steps, size_left) =
+            (Pace::search_steps(self.options.index_slice), self.meter.size_left());
+        Slice { steps, clock: self.options.clock, size_left }
     }
 
     pub(crate) const fn cursors(&mut self) -> (&mut search::Cursors, &Meter) {
@@ -356,10 +345,11 @@ impl Tx<'_> {
 
     /// Deletes these documents, and after the last ones their index, unless this shard was asked only for its share.
     pub(crate) fn drop_index(&mut self, name: &[u8], documents: &[Vec<u8>], are_last: bool) {
-        let is_whole = are_last && self.scope.asked.is_none();
+        let is_whole = are_last && self.caller.asked.is_none();
         // A source drops an index whenever it changes one, which is nothing to undo.
-        let is_noted =
-            (is_whole || !documents.is_empty()) && self.leads() && !self.following().is_on();
+        let is_noted = (is_whole || !documents.is_empty())
+            && self.options.leads()
+            && !self.following().is_on();
         if is_noted {
             IndexDrop::Begin(name).encode(self.changes);
         }
@@ -376,7 +366,7 @@ impl Tx<'_> {
 
     /// Drops all indexes. The other shards copy that from the first (S12).
     pub(crate) fn drop_indexes(&mut self) {
-        if self.shard_state().is_none_or(|own| own.me == ShardId::FIRST) {
+        if self.tables.shard_state().is_none_or(|own| own.me == ShardId::FIRST) {
             let all = Vec::from_iter(self.libraries().indexes().cloned());
             all.iter().for_each(|library| self.delete_library(&library.name));
         }
@@ -385,26 +375,15 @@ impl Tx<'_> {
 
 /// Methods for ACL users.
 impl Tx<'_> {
-    /// Returns the restrictions of the client's user, if it has any.
-    pub(crate) fn rights(&self) -> Option<&dyn Rights> {
-        self.newer_rights.as_deref().or(self.rights)
-    }
-
     /// Makes the replies wait for the commit of the users that this shard goes by (L3).
     pub(crate) fn see_users(&mut self) {
         let shard_state = self.tables.logged_shard_state().map(|(version, _)| *version);
-        self.saw = self.saw.max(self.tables.users().changed).max(shard_state.unwrap_or_default());
+        self.outcome.see(self.tables.users().changed.max(shard_state.unwrap_or_default()));
     }
 
     #[must_use]
     pub fn users(&self) -> &Arc<Catalog> {
         &self.tables.users().catalog
-    }
-
-    /// Returns the users that this shard goes by, if they have changed after `stamp`.
-    #[inline]
-    pub(crate) fn users_after(&self, stamp: u64) -> Option<&Catalog> {
-        self.tables.users_after(stamp)
     }
 
     /// Sets the rules of some users or deletes them, and returns the new stamp. `requested` says when and at which node
@@ -415,7 +394,7 @@ impl Tx<'_> {
         requested: Version,
     ) -> u64 {
         // The stamp follows the clock, so that a log which has lost its end does not repeat one.
-        let stamp = self.wall_ms.max(self.users().number + 1);
+        let stamp = self.options.wall_ms.max(self.users().number + 1);
         let edited = requested.with_tag(stamp);
         for (name, rules) in updates {
             match (self.users().value(name), rules) {
@@ -440,7 +419,7 @@ impl Tx<'_> {
     }
 
     fn change_user(&mut self, edited: Version, name: &[u8], rules: &[u8]) {
-        self.charge(0, rules.len());
+        self.outcome.charge(0, rules.len());
         self.change(None, |_, version| Change::User { version, edited, name, rules });
     }
 }

@@ -4,7 +4,7 @@ use super::{Expired, Mode, NEW, RecordAccess, Tx};
 use crate::{
     command::{
         CommandError,
-        op::{Action, Answer, Expiry, Held, Op},
+        op::{Action, Expiry, Held},
     },
     messages::Events,
     store::{
@@ -14,7 +14,7 @@ use crate::{
     },
     tx::removal::Removal,
 };
-use base::record::{Db, Record, Version};
+use base::record::{Db, Record};
 
 /// A value of at least this size is sent straight from the table. Copying a shorter one is cheaper than the separate
 /// system call that it would need in a pipeline.
@@ -37,7 +37,7 @@ impl Tx<'_> {
     #[inline(always)]
     #[must_use]
     pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
-        match self.hint.and_then(|hint| hint.of(bytes)) {
+        match self.request.hint.and_then(|hint| hint.of(bytes)) {
             Some(key) => key,
             // The replica of database 1 or 2 hashes the key itself, and the tables are empty then.
             None if self.records.is_some() => Key::unhashed(bytes),
@@ -64,7 +64,7 @@ impl Tx<'_> {
     #[inline(always)]
     pub(crate) fn exists(&mut self, key: Key<'_>) -> bool {
         if self.is_leaderless() {
-            return self.test_record(key, Action::Exists);
+            return self.records().test(key.bytes, Action::Exists);
         }
         self.look_up(key).is_some()
     }
@@ -80,7 +80,7 @@ impl Tx<'_> {
     #[inline(always)]
     pub(crate) fn read(&mut self, key: Key<'_>) -> Looked<'_> {
         if self.is_leaderless() {
-            return Ok(self.read_record(key));
+            return Ok(self.records().read(key.bytes));
         }
         let found = self.look_up(key);
         self.string(found, true)
@@ -127,9 +127,10 @@ impl Tx<'_> {
         let Some(Record { version, value: Some(value), is_collection: false, .. }) = usual else {
             return self.read_rare_reply(key, show);
         };
-        self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(version)));
-        (self.work, self.lookups.hits) =
-            ((self.work.0 + 1, self.work.1 + value.len()), self.lookups.hits + 1);
+        self.outcome.see(self.tables.last_change(self.db, key, Some(version)));
+        self.outcome.work.keys += 1;
+        self.outcome.work.bytes += value.len();
+        self.outcome.lookups.hits += 1;
         show(Some(value));
         Ok(())
     }
@@ -140,7 +141,7 @@ impl Tx<'_> {
         show: impl FnOnce(Option<&[u8]>),
     ) -> Result<(), CommandError<'static>> {
         if self.is_leaderless() {
-            show(self.read_record(key).map(|held| held.value));
+            show(self.records().read(key.bytes).map(|held| held.value));
             return Ok(());
         }
         let found = self.look_up(key);
@@ -163,10 +164,10 @@ impl Tx<'_> {
     ) -> Result<(), CommandError<'static>> {
         let is_large =
             self.string(found, true)?.is_some_and(|held| held.value.len() >= SHARED_SIZE_MIN);
-        self.shared = found
-            .filter(|_| is_large && self.may_share)
-            .and_then(|found| self.tables.share(self.db, found));
-        if self.shared.is_none() {
+        let is_shared = is_large && self.caller.may_share && self.request.nesting.is_none();
+        self.request.shared =
+            found.filter(|_| is_shared).and_then(|it| self.tables.share(self.db, it));
+        if self.request.shared.is_none() {
             show(self.string(found, false)?.map(|held| held.value));
         }
         Ok(())
@@ -217,7 +218,7 @@ impl Tx<'_> {
         let Some(record) = found.map(|found| self.tables.record(self.db, found)) else {
             return Ok(None);
         };
-        self.work.1 += record.value.filter(|_| is_whole).map_or(0, <[u8]>::len);
+        self.outcome.work.bytes += record.value.filter(|_| is_whole).map_or(0, <[u8]>::len);
         if record.is_collection { Err(WRONG_TYPE) } else { Ok(Held::of(&record, 0)) }
     }
 
@@ -231,9 +232,9 @@ impl Tx<'_> {
     #[inline(always)]
     fn count_lookup(&mut self, key: Key<'_>, found: Option<Found>) {
         if found.is_some() {
-            self.lookups.hits += 1;
+            self.outcome.lookups.hits += 1;
         } else {
-            self.lookups.misses += 1;
+            self.outcome.lookups.misses += 1;
             self.notify((Events::MISS, "keymiss"), key);
         }
     }
@@ -246,13 +247,13 @@ impl Tx<'_> {
 
     #[inline(always)]
     fn place(&mut self, key: Key<'_>) -> Place {
-        self.work.0 += 1;
+        self.outcome.work.keys += 1;
         self.check_readable(key);
         let Some((found, record)) = self.tables.find_record(self.db, key) else {
-            self.saw = self.saw.max(self.tables.last_change(self.db, key, None));
+            self.outcome.see(self.tables.last_change(self.db, key, None));
             return Place { found: None, is_over: false };
         };
-        self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(record.version)));
+        self.outcome.see(self.tables.last_change(self.db, key, Some(record.version)));
         if record.expires_at_ms.is_some_and(|end| end <= self.due_ms) {
             return self.expire(key);
         }
@@ -266,9 +267,9 @@ impl Tx<'_> {
     #[cold]
     fn expire(&mut self, key: Key<'_>) -> Place {
         if !self.only_hides() {
-            self.expired += Expired { keys: self.leads().into(), fields: 0 };
+            self.outcome.expired += Expired { keys: self.options.leads().into(), fields: 0 };
             self.remove_unasked(key, Removal::Expired);
-            self.expiries.extend(self.events.is_on().then_some(self.saw));
+            self.expiries.extend(self.options.events.is_on().then_some(self.outcome.saw));
             self.notify((Events::EXPIRED, "expired"), key);
         }
         Place { found: self.tables.find(self.db, key), is_over: true }
@@ -277,7 +278,7 @@ impl Tx<'_> {
     /// Whether keys and fields whose time has passed count as absent, but stay. While the shard follows a source, only
     /// that source deletes them.
     pub(super) fn only_hides(&self) -> bool {
-        self.mode == Mode::Copy || self.tables.following().is_on()
+        self.options.mode == Mode::Copy || self.tables.following().is_on()
     }
 }
 
@@ -287,7 +288,7 @@ impl Tx<'_> {
     #[inline(always)]
     pub(crate) fn overwrite(&mut self, key: Key<'_>, value: &[u8]) {
         if self.is_leaderless() {
-            return self.set_record(key, value, Expiry::Never);
+            return self.records().set(key.bytes, value, Expiry::Never);
         }
         self.put(key, value, None);
     }
@@ -317,7 +318,7 @@ impl Tx<'_> {
         expires_at_ms: Option<u64>,
     ) {
         let Some(version) = self.next_version() else { return };
-        self.work.1 += value.len();
+        self.outcome.work.bytes += value.len();
         let record = Record {
             db: Db::STRONG,
             key: key.bytes,
@@ -336,7 +337,7 @@ impl Tx<'_> {
     /// Deletes a key. Returns whether it existed.
     pub fn delete(&mut self, key: Key<'_>) -> bool {
         if self.is_leaderless() {
-            return self.test_record(key, Action::Delete);
+            return self.records().test(key.bytes, Action::Delete);
         }
         let Some(found) = self.find(key) else { return false };
         if self.tables.record(self.db, found).is_collection {
@@ -384,11 +385,12 @@ impl Tx<'_> {
     /// limit for values.
     pub(crate) fn splice(&mut self, (key, size): (Key<'_>, usize), offset: usize, bytes: &[u8]) {
         // See `Tx::may_move`.
-        let is_refused = self.lack_of_room.is_some() || self.meter.check_size(size).is_err();
+        let is_refused =
+            self.request.lack_of_room.is_some() || self.meter.check_size(size).is_err();
         if is_refused || (offset > size && !self.may_allocate(offset - size, 0)) {
             return;
         }
-        self.work.1 += offset.saturating_sub(size) + bytes.len();
+        self.outcome.work.bytes += offset.saturating_sub(size) + bytes.len();
         self.notify_if_new(key);
         self.change(Some(key), |db, version| Change::Splice {
             db,
@@ -400,7 +402,7 @@ impl Tx<'_> {
     }
 
     pub(super) fn remove_unasked(&mut self, key: Key<'_>, why: Removal) {
-        if self.leads() {
+        if self.options.leads() {
             why.encode(self.changes);
         }
         self.remove(key);
@@ -412,42 +414,17 @@ impl Tx<'_> {
 }
 
 /// Commands on database 1 or 2.
-impl Tx<'_> {
+impl<'a> Tx<'a> {
     /// Whether the command runs on database 1 or 2.
     #[inline(always)]
     pub(crate) const fn is_leaderless(&self) -> bool {
         self.records.is_some()
     }
 
-    /// Performs an operation on database 1 or 2.
-    ///
     /// # Panics
     /// If the command runs on a strong database.
-    #[inline(never)]
-    pub(crate) fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
-        let RecordAccess { records, performed } =
-            self.records.as_mut().expect("the command runs on database 1 or 2");
-        let answer = records.perform(op);
-        performed.operations += 1;
-        if let Answer::Error(error) = &answer {
-            performed.errors.push(error.to_string());
-        }
-        answer
-    }
-
-    /// Sets a key of database 1 or 2. A relative expiry counts from when the write gets its version.
-    pub(crate) fn set_record(&mut self, key: Key<'_>, value: &[u8], expiry: Expiry) {
-        self.perform(&Op { key: key.bytes, value, action: Action::Set { expiry } });
-    }
-
-    /// Reads the value of a key of database 1 or 2. Its expiry and version are not read.
-    fn read_record(&mut self, key: Key<'_>) -> Option<Held<'_>> {
-        let value = self.perform(&Op::new(key.bytes, Action::Get)).borrowed_bulk()?;
-        Some(Held { value, expires_at_ms: None, version: Version::NONE })
-    }
-
-    /// Performs an operation on database 1 or 2 that answers whether its key existed.
-    fn test_record(&mut self, key: Key<'_>, action: Action) -> bool {
-        self.perform(&Op::new(key.bytes, action)) == Answer::Integer(1)
+    #[inline(always)]
+    pub(crate) const fn records(&mut self) -> &mut RecordAccess<'a> {
+        self.records.as_mut().expect("the command runs on database 1 or 2")
     }
 }

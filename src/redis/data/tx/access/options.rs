@@ -1,18 +1,12 @@
-//! What goes into a [`Tx`](super::Tx) and what comes out: the conditions under which requests run, and their outcome.
+//! The conditions under which the requests of a [`Tx`](super::Tx) run.
 
 use crate::{
     command::usage::KeyUsage,
     messages::{Audience, Events},
-    store::strong::{InFlight, StrongDb, Tables},
-    tx::{
-        headroom::Headroom,
-        waiters::{Wait, Waiters},
-    },
+    store::strong::{InFlight, Tables},
+    tx::{headroom::Headroom, waiters::Waiters},
 };
-use base::{
-    limits::RequestLimits, proto::Args, record::Version, running::Running, shards::SlotSet,
-    slot::Slot, time::Clock,
-};
+use base::{limits::RequestLimits, proto::Args, record::Version, running::Running, time::Clock};
 
 /// The conditions under which requests run.
 #[derive(Debug)]
@@ -40,7 +34,7 @@ pub struct Options<'a> {
     pub waiters: Option<&'a mut Waiters>,
     /// Whether a blocking command may block. Otherwise it replies as if it had timed out.
     pub may_block: bool,
-    /// The [`Wait::state`] of a blocked command that is being run again.
+    /// The [`Wait::state`](crate::tx::Wait::state) of a blocked command that is being run again.
     pub block_state: Option<&'a [u8]>,
     /// If set, requests that add data fail with this error, and so do such commands inside scripts.
     pub shortage: Option<&'static str>,
@@ -92,37 +86,25 @@ impl Options<'_> {
             propagates: false,
         }
     }
-}
 
-/// The results of a `Tx`, apart from its replies and changes.
-#[derive(Debug)]
-pub struct Outcome {
-    /// The version of the newest change that the requests have made or seen. Their replies may be sent only when that
-    /// change is committed (L3).
-    pub saw: Version,
-    pub expired: Expired,
-    /// Whether the requests have done enough work for one turn.
-    pub has_done_enough: bool,
-    /// Whether the changes may contain a [`Flush`](crate::audit::Flush) note.
-    pub has_signed: bool,
-    /// Whether the last request has stopped because of [`Options::in_flight`].
-    pub has_met_in_flight: bool,
-    /// What the last request waits for, if it has blocked.
-    pub wait: Option<Wait>,
-}
-
-/// The numbers of keys and of hash fields that a leader has expired.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Expired {
-    pub keys: u64,
-    pub fields: u64,
-}
-
-impl std::ops::AddAssign for Expired {
     #[inline]
-    fn add_assign(&mut self, other: Self) {
-        self.keys += other.keys;
-        self.fields += other.fields;
+    pub(crate) const fn leads(&self) -> bool {
+        matches!(self.mode, Mode::Leader { .. })
+    }
+
+    /// Returns the size of the largest result that `max-memory` lets a command build, if that is less than the limit on
+    /// changes.
+    pub(crate) fn memory_for_result(&self) -> Option<usize> {
+        let size = usize::try_from(self.headroom.as_ref()?.written_max()).ok()?;
+        (size < self.limits.changes_size_max).then_some(size)
+    }
+
+    /// Shows the driver the number of the command that runs next.
+    #[inline(always)]
+    pub(in crate::tx) fn show_command(&self, number: Option<usize>) {
+        if let Some(running) = self.running {
+            running.set_command(number);
+        }
     }
 }
 
@@ -137,25 +119,8 @@ pub enum Mode {
     Keyless,
     /// At the leader, which assigns versions above `floor`.
     Leader { floor: Version },
-}
-
-/// Tells whether a key is allowed.
-pub type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
-
-/// The permissions of a request's user, for the checks that depend on more than the request's arguments.
-pub trait Rights {
-    /// Returns a filter for the keys that a request may read, although it names none.
-    fn readable_keys(&self, db: StrongDb, request: Args<'_>) -> KeyFilter;
-    /// Whether this request may read every possible key that begins with one of `prefixes`.
-    fn reads_prefixes(&self, db: StrongDb, request: Args<'_>, prefixes: &[Vec<u8>]) -> bool;
-    /// Whether this request may both read and write all those keys.
-    fn updates_prefixes(&self, db: StrongDb, request: Args<'_>, prefixes: &[Vec<u8>]) -> bool;
-    /// Returns a hash of the user's name and permissions.
-    fn fingerprint(&self) -> u64;
-    fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
-    fn may_use(&self, db: StrongDb) -> bool;
-    /// Whether this request may read keys that it does not name.
-    fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool;
+    /// On database 1 or 2, as long as the request touches no key of the tables.
+    Leaderless,
 }
 
 /// The node on which a `Tx` runs, as INFO shows it to a script.
@@ -173,57 +138,13 @@ pub trait NodeInfo: std::fmt::Debug {
     ) -> Result<String, &'static str>;
 }
 
-/// How many keys were found by reads, and how many were not.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Lookups {
-    pub hits: u32,
-    pub misses: u32,
-}
-
-/// What a request may access in a cluster with shards.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ShardScope<'a> {
-    /// Whether this shard is one of several.
-    pub(crate) is_sharded: bool,
-    /// The error for requests that add data while this shard is full.
-    pub(crate) shortage: Option<&'static str>,
-    /// Whether each request must pass `Requests::admit`, because of `is_sharded` or `shortage`, or because the shard
-    /// follows a source.
-    pub(crate) is_guarded: bool,
-    /// Whether the requests must be checked against newer ACL users.
-    pub(crate) has_changed_user: bool,
-    /// Whether the running commands are those of FOLLOW APPLY.
-    pub(crate) is_in_batch: bool,
-    /// See [`Options::is_relayed`].
-    pub(crate) is_relayed: bool,
-    /// The slot of the keys that the request names.
-    pub(crate) slot: Option<Slot>,
-    /// The slots that a command on all keys was asked to cover.
-    pub(crate) asked: Option<&'a SlotSet>,
-    /// Whether the client uses the cluster port, and so expects a command on all keys to cover one shard.
-    pub(crate) speaks_cluster: bool,
-}
-
-impl ShardScope<'_> {
-    #[inline]
-    pub(crate) fn new(tables: &Tables, shortage: Option<&'static str>, is_relayed: bool) -> Self {
-        let is_sharded = tables.sharded().is_some();
-        let is_guarded = is_sharded || shortage.is_some() || tables.following().is_on();
-        Self {
-            is_sharded,
-            shortage,
-            is_guarded,
-            has_changed_user: false,
-            is_in_batch: false,
-            is_relayed,
-            slot: None,
-            asked: None,
-            speaks_cluster: false,
-        }
-    }
-}
-
 impl Mode {
+    /// Whether a request can read nothing in the tables.
+    #[inline]
+    pub(super) const fn is_keyless(self) -> bool {
+        matches!(self, Self::Keyless | Self::Leaderless)
+    }
+
     /// Adds `lift` to the high half of a leader's floor.
     #[inline]
     pub(super) fn lifted(self, lift: u64) -> Self {
@@ -239,4 +160,36 @@ impl Mode {
 #[inline]
 pub(super) fn lift_of(tables: &Tables) -> u64 {
     tables.shard_state().map_or_else(|| tables.following().lift(), |own| own.lift)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_floor_of_a_leader_is_lifted() {
+        let leader = |bits| Mode::Leader { floor: Version::from_bits(bits) };
+        assert_eq!(leader(7).lifted(2), leader((2 << 64) + 7));
+        assert_eq!(leader(u128::MAX - 1).lifted(1), leader(u128::MAX));
+        assert_eq!(Mode::Follower.lifted(2), Mode::Follower);
+    }
+
+    #[test]
+    fn max_memory_limits_a_result_only_below_the_limit_on_changes() {
+        let limit_at = |memory_max| {
+            let headroom = &mut Headroom {
+                shortage: None,
+                memory: 0,
+                memory_max,
+                memory_left: memory_max,
+                excess: 0,
+                evicts: false,
+                disk_free: 0,
+                disk_left: 0,
+            };
+            Options { headroom: Some(headroom), ..Options::new(Mode::Copy, 0) }.memory_for_result()
+        };
+        assert_eq!([1000, Headroom::UNLIMITED].map(limit_at), [Some(2000), None]);
+        assert_eq!(Options::new(Mode::Copy, 0).memory_for_result(), None);
+    }
 }

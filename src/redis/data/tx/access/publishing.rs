@@ -29,7 +29,7 @@ impl Tx<'_> {
         if let Err(CommandError::Exceeded(exceeded)) = outcome {
             self.meter.exceed(exceeded);
         }
-        if self.events.is_on() {
+        if self.options.events.is_on() {
             self.announce((called, args), before);
         }
         outcome
@@ -38,7 +38,7 @@ impl Tx<'_> {
     /// Publishes a keyspace notification, if its class is enabled.
     #[inline(always)]
     pub fn notify(&mut self, (class, event): (Events, &str), key: Key<'_>) {
-        if self.events.has(class) {
+        if self.options.events.has(class) {
             self.publish_event((class, event), key.bytes);
         }
     }
@@ -46,7 +46,7 @@ impl Tx<'_> {
     /// Publishes the `new` notification if a key that is about to be written does not exist yet.
     #[inline(always)]
     pub(super) fn notify_if_new(&mut self, key: Key<'_>) {
-        if self.events.has(Events::NEW) && self.tables.find(self.db, key).is_none() {
+        if self.options.events.has(Events::NEW) && self.tables.find(self.db, key).is_none() {
             self.notify(NEW, key);
         }
     }
@@ -54,7 +54,7 @@ impl Tx<'_> {
     /// Publishes the `new` notification if a key that RENAME, COPY or RESTORE is about to write exists already. Redis
     /// deletes such a key and creates it anew. For a key that does not exist, the write itself publishes it.
     pub(crate) fn notify_if_replaced(&mut self, key: Key<'_>) {
-        if self.events.has(Events::NEW) && self.tables.find(self.db, key).is_some() {
+        if self.options.events.has(Events::NEW) && self.tables.find(self.db, key).is_some() {
             self.notify(NEW, key);
         }
     }
@@ -62,33 +62,25 @@ impl Tx<'_> {
     /// Returns the subscriber counts of the whole cluster. Only the leader knows them for certain. The meter
     /// is returned too, so that it can be used while they are borrowed.
     pub(crate) fn audience(&mut self) -> (Option<Counts<'_>>, &Meter) {
-        self.is_unrepeatable = true;
-        self.needs_leader |= self.audience.is_none();
-        if let Some(added) = &self.subscribed {
-            self.work.0 += Topic::ALL.into_iter().map(|topic| added.of(topic).len()).sum::<usize>();
+        self.outcome.is_unrepeatable = true;
+        if self.options.audience.is_none() {
+            self.stop();
         }
-        (self.audience.map(|all| Counts { all, added: self.subscribed.as_deref() }), &self.meter)
+        let added = self.request.subscribed();
+        if let Some(added) = added {
+            self.outcome.work.keys +=
+                Topic::ALL.into_iter().map(|topic| added.of(topic).len()).sum::<usize>();
+        }
+        (self.options.audience.map(|all| Counts { all, added }), &self.meter)
     }
 
     /// Handles SUBSCRIBE or a related command inside a transaction. The client's node has inserted the transaction's
     /// identifier as the first of `names`, and has kept only the names that change a subscription.
     #[cold]
-    pub(in crate::tx) fn subscribe(&mut self, Subscribe { topic, is_on, names }: Subscribe<'_>) {
-        self.note(Listening::Subscribes(names.get(0).unwrap_or_default()));
-        let added = self.subscribed.get_or_insert_default().of_mut(topic);
-        for name in names.iter().skip(1) {
-            *added.entry(name.into()).or_default() += if is_on { 1 } else { -1 };
-        }
-    }
-
-    /// With several shards, a transaction's new subscriptions are counted before it runs. This subtracts them again, so
-    /// that the transaction's own commands see each one only after the command that subscribes.
-    pub(in crate::tx) fn discount<'w>(&mut self, wishes: impl Iterator<Item = Subscribe<'w>>) {
-        for Subscribe { topic, is_on, names } in wishes {
-            let added = self.subscribed.get_or_insert_default().of_mut(topic);
-            for name in names.iter().skip(1) {
-                added.entry(name.into()).or_insert_with(|| -i64::from(is_on));
-            }
+    pub(in crate::tx) fn subscribe(&mut self, wish: Subscribe<'_>) {
+        self.note(Listening::Subscribes(wish.names.get(0).unwrap_or_default()));
+        if let Some(nesting) = &mut self.request.nesting {
+            nesting.subscribe(wish);
         }
     }
 
@@ -111,32 +103,35 @@ impl Tx<'_> {
     /// Adds a note to the log entry. In `Mode::Copy` the note is dropped, because the request is only being repeated
     /// for its reply.
     fn note(&mut self, note: Listening<'_>) {
-        if self.leads() {
+        if self.options.leads() {
             note.encode(self.changes);
-        } else {
-            self.needs_leader |= self.mode != Mode::Copy;
+        } else if self.options.mode != Mode::Copy {
+            self.stop();
         }
     }
 
     /// Publishes a message. Returns the number of times that it will be delivered.
     pub(crate) fn publish(&mut self, message: Message<'_>) -> u64 {
-        self.needs_leader |= !self.leads();
-        let Some(audience) = self.audience.filter(|_| self.leads()) else { return 0 };
+        if !self.options.leads() {
+            self.stop();
+            return 0;
+        }
+        let Some(audience) = self.options.audience else { return 0 };
         message.encode(self.changes);
-        let added = self.subscribed.as_deref();
+        let added = self.request.subscribed();
         let patterns =
             audience.of(Topic::Pattern).len() + added.map_or(0, |own| own.of(Topic::Pattern).len());
         let receivers = Counts { all: audience, added }.receivers(message.topic, message.channel);
-        self.charge(1 + patterns / PATTERNS_PER_KEY, message.payload.len());
+        self.outcome.charge(1 + patterns / PATTERNS_PER_KEY, message.payload.len());
         receivers
     }
 
     #[cold]
     fn publish_event(&mut self, event: (Events, &str), key: &[u8]) {
-        if self.leads() {
-            keyspace::encode(self.events, event, (self.db, key), self.changes);
-        } else {
-            self.needs_leader |= self.events.is_on() && self.mode != Mode::Copy;
+        if self.options.leads() {
+            keyspace::encode(self.options.events, event, (self.db, key), self.changes);
+        } else if self.options.events.is_on() && self.options.mode != Mode::Copy {
+            self.stop();
         }
     }
 
@@ -144,7 +139,7 @@ impl Tx<'_> {
     #[cold]
     pub(super) fn announce(&mut self, command: (&Spec, Args<'_>), first: usize) {
         let (changes, expired) = (&self.changes[first..], std::mem::take(&mut self.expiries));
-        let messages = keyspace::of_command(self.events, command, changes, &expired);
+        let messages = keyspace::of_command(self.options.events, command, changes, &expired);
         self.changes.extend(messages);
     }
 }

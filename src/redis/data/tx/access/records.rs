@@ -1,9 +1,10 @@
 //! The second backing of a [`Tx`](super::Tx): database 1 or 2.
 
 use crate::command::{
-    op::{Answer, Op},
+    op::{Action, Answer, Expiry, Held, Op},
     usage::{Estimate, Measure},
 };
+use base::record::Version;
 
 /// Performs the operations of a command on database 1 or 2.
 ///
@@ -30,7 +31,35 @@ pub struct Performed {
     pub errors: Vec<String>,
 }
 
-pub(in crate::tx) struct RecordAccess<'a> {
+pub(crate) struct RecordAccess<'a> {
     pub(in crate::tx) records: &'a mut dyn Records,
     pub(in crate::tx) performed: &'a mut Performed,
+}
+
+impl RecordAccess<'_> {
+    #[inline(never)]
+    pub(crate) fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
+        let answer = self.records.perform(op);
+        self.performed.operations += 1;
+        if let Answer::Error(error) = &answer {
+            self.performed.errors.push(error.to_string());
+        }
+        answer
+    }
+
+    /// Sets a key. A relative expiry counts from when the write gets its version.
+    pub(crate) fn set(&mut self, key: &[u8], value: &[u8], expiry: Expiry) {
+        self.perform(&Op { key, value, action: Action::Set { expiry } });
+    }
+
+    /// Reads the value of a key. Its expiry and version are not read.
+    pub(super) fn read(&mut self, key: &[u8]) -> Option<Held<'_>> {
+        let value = self.perform(&Op::new(key, Action::Get)).borrowed_bulk()?;
+        Some(Held { value, expires_at_ms: None, version: Version::NONE })
+    }
+
+    /// Performs an operation that answers whether its key existed.
+    pub(super) fn test(&mut self, key: &[u8], action: Action) -> bool {
+        self.perform(&Op::new(key, action)) == Answer::Integer(1)
+    }
 }

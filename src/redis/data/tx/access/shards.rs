@@ -17,26 +17,21 @@ use base::{
 
 /// Methods for requests.
 impl Tx<'_> {
-    #[inline]
-    pub(crate) fn shard_state(&self) -> Option<&ShardState> {
-        self.tables.shard_state()
-    }
-
     /// Returns the slots that a command on all keys applies to, or `None` for all slots.
     pub(crate) fn shown_slots(&self) -> Option<SlotSet> {
-        self.scope.asked.cloned().or_else(|| self.tables.sharded().map(ShardState::served))
+        self.caller.asked.cloned().or_else(|| self.tables.sharded().map(ShardState::served))
     }
 
     /// Whether a command may read all keys that start with `prefix`, without having named them.
     pub(crate) fn reaches_all_with(&self, prefix: &[u8]) -> bool {
         let slot = Slot::of_tag(prefix, self.tables.slots());
-        !self.scope.is_sharded || (slot.is_some() && slot == self.scope.slot)
+        !self.is_sharded || (slot.is_some() && slot == self.request.slot)
     }
 
     /// Whether a change of the libraries succeeds if it is already in effect. A client in cluster mode sends its
     /// command to every shard, and expects each of them to accept it.
     pub(crate) const fn accepts_repeats(&self) -> bool {
-        self.scope.is_sharded && self.scope.speaks_cluster
+        self.is_sharded && self.caller.speaks_cluster
     }
 }
 

@@ -33,7 +33,7 @@ fn assert_cheap(host: &mut Host, line: &str, expected: &str, work_max: usize) {
     requests.run(0, tx, &mut host.lua, &mut replies, |_, _, _| true);
     let reply = String::from_utf8_lossy(replies.bytes(0, 1)).trim_end().replace("\r\n", " ");
     assert_eq!(reply, expected, "{line}");
-    assert!(tx.work.0 <= work_max, "{line}: {}", tx.work.0);
+    assert!(tx.outcome.work.keys <= work_max, "{line}: {}", tx.outcome.work.keys);
 }
 
 /// Runs a Lua statement for each `n` from 1 to `count`, in which `c` calls a command.

@@ -172,7 +172,7 @@ pub(super) fn bitpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     // Without an explicit end, the string counts as followed by zeros.
     let behind = (!wants_one && end.is_none() && !bits.is_empty()).then_some(bits.end);
     let found = find(value, bits.clone(), wants_one).or(behind);
-    tx.charge(0, found.unwrap_or(bits.end).saturating_sub(bits.start) / 8);
+    tx.outcome.charge(0, found.unwrap_or(bits.end).saturating_sub(bits.start) / 8);
     reply.integer(found.map_or(-1, |at| at as i64));
     Ok(())
 }

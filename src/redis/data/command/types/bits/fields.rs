@@ -59,7 +59,7 @@ pub(super) fn bitfield<'a, const MAY_WRITE: bool>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (operations, key) = (parse(args)?, key(tx, args, 1)?);
-    let (end, size_max) = (written_end(&operations), tx.limits.value_size_max);
+    let (end, size_max) = (written_end(&operations), tx.options.limits.value_size_max);
     let current = match end {
         Some(_) if !MAY_WRITE => {
             return Err(Fixed("ERR BITFIELD_RO only supports the GET subcommand"));

@@ -150,13 +150,13 @@ pub(super) fn scandump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
     } else if let Some(position) = filter.position(cursor - HEADER_CURSOR) {
         // The chunk is shorter if memory is short. It is copied to a reply that doubles its capacity.
         let size_max =
-            CHUNK_SIZE_MAX.min(tx.limits.value_size_max).min(1 + tx.meter.size_left() / 4);
+            CHUNK_SIZE_MAX.min(tx.options.limits.value_size_max).min(1 + tx.meter.size_left() / 4);
         let chunk = position.read(elements(tx, key), size_max);
         (cursor + chunk.len(), chunk)
     } else {
         (0, Vec::new())
     };
-    tx.charge(0, chunk.len());
+    tx.outcome.charge(0, chunk.len());
     reply.array(2);
     reply.integer(next as i64);
     reply.bulk(&chunk);
@@ -242,12 +242,12 @@ fn save<'a, 'w>(
     command: impl IntoIterator<Item = &'w [u8]>,
 ) -> Done<'a> {
     let sizes = filter.new_sub_filters().iter().map(|sub| sub.size);
-    if sizes.clone().any(|size| size > tx.limits.value_size_max) {
+    if sizes.clone().any(|size| size > tx.options.limits.value_size_max) {
         return Err(TOO_LARGE);
     }
     let size: usize = sizes.sum();
     if size > 0 {
-        if !tx.leads() {
+        if !tx.options.leads() {
             // Only the leader knows how much memory is left, and this call hands the request to it.
             tx.edit_in_vain(key);
             return Ok(());

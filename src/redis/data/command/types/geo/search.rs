@@ -94,7 +94,7 @@ fn find(tx: &mut Tx<'_>, key: Key<'_>, area: Area, enough: Option<usize>) -> Vec
     let hits = Vec::from_iter(
         hits.take(enough).take_while(|_| tx.meter.allocate(2 * size_of::<Hit>()).is_ok()),
     );
-    tx.charge(tried, 0);
+    tx.outcome.charge(tried, 0);
     hits
 }
 

@@ -83,7 +83,7 @@ pub(super) fn httl<'a>(
     time: Time,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    let (key, wall_ms) = (key(tx, args, 1)?, tx.options.wall_ms);
     let (current, names) = (Members::of(tx.read_collection(key, Hash)?, Hash), only_fields(args)?);
     let result = |name| match current.field(name) {
         Some(Field { expires_at_ms: Some(at_ms), .. }) => time.show(at_ms, wall_ms),
@@ -96,7 +96,7 @@ pub(super) fn httl<'a>(
 pub(super) fn hgetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
     tx.collection(key, Hash)?;
-    let Options { fields, expiry, .. } = Options::parse(args, false, tx.wall_ms)?;
+    let Options { fields, expiry, .. } = Options::parse(args, false, tx.options.wall_ms)?;
     get_and_change(tx, (key, fields), expiry, reply)
 }
 
@@ -107,8 +107,8 @@ pub(super) fn hgetdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 }
 
 pub(super) fn hsetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, due_ms, limit) = (key(tx, args, 1)?, tx.due_ms, tx.limits.value_size_max);
-    let Options { fields, expiry, must_exist } = Options::parse(args, true, tx.wall_ms)?;
+    let (key, due_ms, limit) = (key(tx, args, 1)?, tx.due_ms, tx.options.limits.value_size_max);
+    let Options { fields, expiry, must_exist } = Options::parse(args, true, tx.options.wall_ms)?;
     if let Some(size) = fields.iter().map(<[u8]>::len).find(|size| *size > limit) {
         return Err(CommandError::ValueSize { size, limit });
     }
@@ -196,7 +196,7 @@ fn announce(tx: &mut Tx<'_>, key: Key<'_>, expiry: Expiry) {
     match expiry {
         Expiry::At(at_ms) if at_ms <= tx.due_ms => {
             tx.notify((Events::HASH, "hdel"), key);
-            if tx.events.is_on() && tx.peek(key).is_none() {
+            if tx.options.events.is_on() && tx.peek(key).is_none() {
                 tx.notify((Events::GENERIC, "del"), key);
             }
         }

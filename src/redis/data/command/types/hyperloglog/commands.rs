@@ -38,7 +38,7 @@ pub(super) fn pfadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         is_new.then(|| sketch.bytes().to_vec())
     } else if !sketch.is_dense() {
         let (bytes, size) = (sketch.raised(&wanted)?, sketch.bytes().len());
-        tx.charge(0, size);
+        tx.outcome.charge(0, size);
         bytes
     } else if wanted.len() > PATCHES_MAX {
         Some(sketch.dense_raised(&wanted)?)
@@ -67,7 +67,7 @@ fn patch<'a>(tx: &mut Tx<'_>, key: Key<'_>, wanted: &[(usize, u8)]) -> Done<'a> 
 
 pub(super) fn pfcount<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let estimate = if args.len() == 2 {
-        tx.charge(0, REGISTERS);
+        tx.outcome.charge(0, REGISTERS);
         let key = key(tx, args, 1)?;
         tx.read_count(key, |bytes| Sketch::of(bytes)?.count())?
     } else {
@@ -95,7 +95,7 @@ pub(super) fn pfmerge<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 /// Merges the HyperLogLog of each key into `registers`. Returns whether any of them is dense.
 fn merge<'a>(tx: &mut Tx<'_>, keys: Args<'a>, registers: &mut Registers) -> Checked<'a, bool> {
     let (mut is_dense, mut met) = (false, BTreeSet::new());
-    tx.charge(0, keys.len() * REGISTERS);
+    tx.outcome.charge(0, keys.len() * REGISTERS);
     for key in keys.iter() {
         if let Some(current) = tx.read_part(tx.key(checked_key(key)?))?
             && met.insert(key)
@@ -110,7 +110,7 @@ fn merge<'a>(tx: &mut Tx<'_>, keys: Args<'a>, registers: &mut Registers) -> Chec
 
 pub(super) fn pfdebug<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (what, key) = (word(args, 1), key(tx, args, 2)?);
-    tx.charge(0, REGISTERS);
+    tx.outcome.charge(0, REGISTERS);
     let current = tx.get_part(key)?.ok_or(Fixed("ERR The specified key does not exist"))?;
     let (sketch, end) = (Sketch::of(current.value)?, current.expires_at_ms);
     let is_dense = sketch.is_dense();
@@ -146,7 +146,7 @@ pub(super) fn pfdebug<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 
 pub(super) fn pfselftest<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     const LEN: i64 = 1000;
-    tx.charge(LEN as usize, 0);
+    tx.outcome.charge(LEN as usize, 0);
     let mut wanted =
         Vec::from_iter((0..LEN).map(|number| estimate::observe(&number.to_le_bytes())));
     wanted.sort_unstable();

@@ -84,7 +84,7 @@ fn reply_for_keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
 }
 
 fn text_size_max(tx: &Tx<'_>) -> usize {
-    tx.limits.reply_size_max.min(tx.meter.size_left() / COPIES)
+    tx.options.limits.reply_size_max.min(tx.meter.size_left() / COPIES)
 }
 
 /// Takes room for a text. A text that was cut short exceeds the room or the meter.

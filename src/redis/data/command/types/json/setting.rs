@@ -182,7 +182,7 @@ impl<'a> Assignment<'a> {
         earlier: Option<Vec<u8>>,
         room: &mut Room,
     ) -> Checked<'a, Vec<u8>> {
-        let size_max = tx.limits.value_size_max;
+        let size_max = tx.options.limits.value_size_max;
         let (collection, meter) =
             tx.metered_collection(self.target.key, Kind::Json, false).map_err(|_| WRONG_TYPE)?;
         if self.target.path.is_root() {

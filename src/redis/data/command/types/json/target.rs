@@ -100,7 +100,7 @@ impl<'a> Target<'a> {
 
     /// Changes the document for the command `name`, which is also the keyspace event. Fails if there is no document.
     pub(super) fn change(&self, tx: &mut Tx<'_>, name: &str, change: Change<'_, 'a>) -> Done<'a> {
-        let (size_max, mut room) = (tx.limits.value_size_max, Room::for_changes(tx));
+        let (size_max, mut room) = (tx.options.limits.value_size_max, Room::for_changes(tx));
         let (collection, meter) =
             tx.metered_collection(self.key, Kind::Json, false).map_err(|_| WRONG_TYPE)?;
         let (stored, unlimited) = (Stored(collection.ok_or(NO_KEY)?.elements), Meter::unlimited());
@@ -113,7 +113,7 @@ impl<'a> Target<'a> {
         let mut editor = Editor::new(root, size_max);
         change(&mut editor, root, &matches)?;
         if editor.is_empty() {
-            tx.charge(count, size);
+            tx.outcome.charge(count, size);
             return Ok(());
         }
         if count > 1 {
@@ -124,7 +124,7 @@ impl<'a> Target<'a> {
         let is_portable = self.path.is_portable(root, meter)
             && name != "json.numpowby"
             && Encoded::outermost(matches).len() == count;
-        tx.charge(count, size);
+        tx.outcome.charge(count, size);
         if edit.is_empty() {
             tx.edit_in_vain(self.key);
         } else if is_portable {
@@ -177,14 +177,14 @@ pub(super) fn read<'a, T>(
     let excerpt = excerpt(&stored, paths, meter)?;
     let (size, result) = (excerpt.root().bytes().len(), visit(excerpt.root(), meter));
     meter.release_to(base);
-    tx.charge(0, size);
+    tx.outcome.charge(0, size);
     result.map(Some)
 }
 
 /// Parses the argument at `index` as JSON.
 pub(super) fn document<'a>(tx: &Tx<'_>, args: Args<'a>, index: usize) -> Checked<'a, Document> {
     let document = Document::parse(words::value(tx, args, index)?)?;
-    let (size, limit) = (document.encoded().bytes().len(), tx.limits.value_size_max);
+    let (size, limit) = (document.encoded().bytes().len(), tx.options.limits.value_size_max);
     if size > limit { Err(CommandError::ValueSize { size, limit }) } else { Ok(document) }
 }
 

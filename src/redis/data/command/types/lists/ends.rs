@@ -39,7 +39,7 @@ pub(super) fn push<'a, const IS_LEFT: bool, const CREATES: bool>(
         return count(len, reply);
     }
     for element in args.from(2).iter() {
-        add(IS_LEFT, checked_value(element, tx.limits.value_size_max)?, edit);
+        add(IS_LEFT, checked_value(element, tx.options.limits.value_size_max)?, edit);
     }
     tx.edit(key, LIST, edit);
     count(len + args.len() - 2, reply)
@@ -181,7 +181,7 @@ fn move_one<'a>(
             Some(timeout) if tx.wait_for_elements(awaited(), Kind::List, timeout) => {}
             // As in Redis, the reply is a null array after a timeout, and a null bulk string if the command did not
             // block.
-            Some(_) if tx.block_state().is_some() => reply.null_list(),
+            Some(_) if tx.options.block_state.is_some() => reply.null_list(),
             Some(_) | None => reply.null(),
         }
         return Ok(());

@@ -60,7 +60,7 @@ fn search(
         each.take(count_max).inspect(|_| compared += 1).filter(|(_, element)| *element == wanted);
     let found: Vec<_> = equal.map(|(rank, _)| rank).skip(skipped).take(count).collect();
     // Each comparison costs about as much as reading a few bytes of a string.
-    tx.charge(0, compared * 16);
+    tx.outcome.charge(0, compared * 16);
     found
 }
 
@@ -70,7 +70,7 @@ pub(super) fn llen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 
 pub(super) fn lrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (start, stop, key) = (number(args, 2)?, number(args, 3)?, key(tx, args, 1)?);
-    let (room, whole_size_max) = (Room::for_reply(tx), tx.whole_size_max);
+    let (room, whole_size_max) = (Room::for_reply(tx), tx.whole_size_max());
     let all = read(tx, key)?;
     let some = ranks(start, stop, all.len());
     if share_of(all, some.len()) > whole_size_max {

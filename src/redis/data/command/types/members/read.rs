@@ -34,7 +34,7 @@ pub(in crate::command::types) fn all<'a, const MEMBERS: bool, const VALUES: bool
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let (room, whole_size_max) = (Room::for_reply(tx), tx.whole_size_max);
+    let (room, whole_size_max) = (Room::for_reply(tx), tx.whole_size_max());
     let current = Members::of(tx.read_collection(key, kind)?, kind);
     let (len, size) = (current.len(), current.elements.size());
     let begin = |reply: Reply<'_, '_>| match kind {
@@ -90,7 +90,7 @@ pub(in crate::command::types) fn random_one<'a>(
     }
     let (field, skipped) = current.live_from(bits);
     value_or_null(field.map(|field| field.0), reply);
-    tx.charge(skipped, 0);
+    tx.outcome.charge(skipped, 0);
     Ok(())
 }
 
@@ -120,7 +120,7 @@ pub(in crate::command::types) fn random<'a>(
         write(at(rank), with_values, reply);
     }
     // Skipping expired fields has taken a pass over the hash.
-    tx.charge(live.map_or(0, |_| current.elements.len()), 0);
+    tx.outcome.charge(live.map_or(0, |_| current.elements.len()), 0);
     Ok(())
 }
 
@@ -155,7 +155,7 @@ pub(in crate::command::types) fn scan<'a>(
     reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
     reply.array(page.len() * (1 + usize::from(with_values)));
     page.into_iter().for_each(|pair| write(pair, with_values, reply));
-    tx.charge(seen, size);
+    tx.outcome.charge(seen, size);
     Ok(())
 }
 

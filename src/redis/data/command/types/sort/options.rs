@@ -61,7 +61,7 @@ fn pattern<'a>(tx: &Tx<'_>, text: &'a [u8]) -> Checked<'a, Pattern<'a>> {
 impl<'a> Options<'a> {
     pub(super) fn of(tx: &Tx<'_>, args: Args<'a>, may_store: bool) -> Checked<'a, Self> {
         let mut options = Self::default();
-        let reads_all = tx.rights().is_none_or(|rights| rights.reads_all_in(tx.db, args));
+        let reads_all = tx.caller.rights().is_none_or(|rights| rights.reads_all_in(tx.db, args));
         for (name, at) in names(args) {
             match name {
                 Some(Keyword::Alpha) => options.is_alpha = true,

@@ -39,7 +39,7 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
     };
     // The order of a set is arbitrary, so Redis sorts it anyway for STORE and in scripts. Here the second case is any
     // request that may not block, which includes transactions.
-    if options.keeps_order && kind == Kind::Set && (options.store.is_some() || !tx.may_block) {
+    if options.keeps_order && kind == Kind::Set && (options.store.is_some() || !tx.may_block()) {
         (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
     }
     let (elements, window) = load(tx, (key, kind), &options)?;
@@ -96,7 +96,7 @@ fn load<'a>(
     // The weights are sorted in a list that doubles its capacity, and the order is a further list.
     meter.allocate_each(count, 2 * size_of::<(f64, usize)>() + size_of::<usize>())?;
     copy(current, needed, &mut elements, meter)?;
-    tx.charge(count, 0);
+    tx.outcome.charge(count, 0);
     Ok((elements, window))
 }
 

@@ -84,7 +84,7 @@ pub(super) fn zadd<'a, const INCREMENTS: bool>(
     options.check(rest.len())?;
     let mut members = SmallVec::<[_; 4]>::new();
     for (text, member) in rest.pairs() {
-        let member = checked_value(member, tx.limits.value_size_max)?;
+        let member = checked_value(member, tx.options.limits.value_size_max)?;
         members.push((member, score::parse(text).ok_or(NOT_A_FLOAT)?));
     }
     add(tx, key(tx, args, 1)?, options, &mut members, reply)

@@ -114,7 +114,7 @@ pub(super) fn combine<'a>(
         || (operation == Operation::Difference
             && sets::has_few_to_subtract(sources.iter().map(|source| (source.len, source.size))));
     if is_read_whole {
-        sources.iter().for_each(|source| tx.charge(source.len, source.size));
+        sources.iter().for_each(|source| tx.outcome.charge(source.len, source.size));
     } else if output != Output::Count {
         request.charge_lookups(tx, request.sources[0].len);
     }
@@ -199,7 +199,7 @@ impl<'a> Request<'a> {
     /// Charges for looking up `tried` members of the first source in the others.
     fn charge_lookups(&self, tx: &mut Tx<'_>, tried: usize) {
         let (first, lookups) = (self.sources[0], tried.saturating_mul(self.sources.len()));
-        tx.charge(lookups, lookups.saturating_mul(first.size / first.len.max(1)));
+        tx.outcome.charge(lookups, lookups.saturating_mul(first.size / first.len.max(1)));
     }
 
     fn inputs<'t>(&self, tx: &'t Tx<'_>) -> Vec<Input<'t>> {

@@ -79,7 +79,7 @@ impl<'a> Query<'a> {
     #[inline]
     fn answer(self, tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
         let key = key(tx, args, 1)?;
-        let (room, whole_size_max) = (Room::for_reply(tx), tx.whole_size_max);
+        let (room, whole_size_max) = (Room::for_reply(tx), tx.whole_size_max());
         let set = SortedSet::read(tx, key)?;
         let some = self.ranks(set);
         let len = some.len();
@@ -145,7 +145,7 @@ pub(super) fn zremrange<'a, const BY: By>(
     let set = SortedSet::to_change(tx, key)?;
     let (some, head, mut edit) = (bounds.within(set), set.head(), Edit::new());
     remove_range(set, some.clone(), &mut edit);
-    tx.charge(some.len(), 0);
+    tx.outcome.charge(some.len(), 0);
     tx.edit(key, head, &mut edit);
     count(some.len(), reply)
 }

@@ -130,7 +130,7 @@ pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         reply.bulk(member);
         score::with_text(score, |text| reply.bulk(text));
     }
-    tx.charge(seen, size);
+    tx.outcome.charge(seen, size);
     Ok(())
 }
 

@@ -59,7 +59,7 @@ struct Claims {
 }
 
 pub(super) fn xclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    let (key, wall_ms) = (key(tx, args, 1)?, tx.options.wall_ms);
     let stream = Stream::read(tx, key)?;
     let group = stream.group(name(args, 2)?).ok_or_else(|| no_key_or_group(args))?;
     let claim_options =
@@ -75,8 +75,11 @@ pub(super) fn xclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let mut claim_options =
-        ClaimOptions::new(args, tx.wall_ms, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
+    let mut claim_options = ClaimOptions::new(
+        args,
+        tx.options.wall_ms,
+        "ERR Invalid min-idle-time argument for XAUTOCLAIM",
+    )?;
     let (start, mut count_max, mut at) = (Id::parse_start(word(args, 5))?, DEFAULT_COUNT, 6);
     while let Some(option) = args.get(at) {
         if is(option, "count") && at + 1 < args.len() {
@@ -104,7 +107,7 @@ pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     }
     let cursor = rest.next().map_or(Id::MIN, |pending| pending.id);
     drop(rest);
-    tx.charge(tried, 0);
+    tx.outcome.charge(tried, 0);
     claims.apply(tx, key, args)?;
     reply.array(3);
     cursor.write(reply);

@@ -88,8 +88,14 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let (group, consumer) =
         request.reader.ok_or(Fixed("ERR Missing GROUP option for XREADGROUP"))?;
     let Request { count_max, needs_ack, idle_min_ms, .. } = request;
-    let mut delivery =
-        Delivery { group, consumer, count_max, needs_ack, idle_min_ms, wall_ms: tx.wall_ms };
+    let mut delivery = Delivery {
+        group,
+        consumer,
+        count_max,
+        needs_ack,
+        idle_min_ms,
+        wall_ms: tx.options.wall_ms,
+    };
     let (mut found, mut recheck_ms) = (SmallVec::<[_; 2]>::new(), u64::MAX);
     for Asked { key, behind, idle } in delivery.check(tx, request)? {
         delivery.idle_min_ms.take_if(|_| behind.is_some());
@@ -100,7 +106,7 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
             recheck_ms = recheck_ms.min(idle.recheck_ms);
         }
         let (mut edit, delivered) = delivery.deliver(Stream::again(tx, key), behind, idle);
-        if delivered.is_some() || tx.block_state().is_none() {
+        if delivered.is_some() || tx.options.block_state.is_none() {
             notify_of_consumer(tx, key, (group, consumer));
             tx.edit_quietly(key, &mut edit);
         }
@@ -137,7 +143,7 @@ pub(super) fn notify_of_consumer(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (
     let is_new = |stream: Stream<'_>| {
         stream.group(group).is_some_and(|group| stream.consumer(group, name).is_none())
     };
-    if tx.events.is_on() && is_new(Stream::again(tx, key)) {
+    if tx.options.events.is_on() && is_new(Stream::again(tx, key)) {
         tx.notify((Events::STREAM, "xgroup-createconsumer"), key);
     }
 }
@@ -234,7 +240,7 @@ impl<'a> Delivery<'a> {
             .flat_map(|key| of_each.iter().flatten().map(move |need| (key, need.clone())));
         let is_blocked = tx.wait(needs, timeout_ms, Vec::new());
         if self.idle_min_ms.is_some() {
-            tx.recheck_after(recheck_ms);
+            tx.outcome.recheck_after(recheck_ms);
         }
         is_blocked
     }

@@ -79,7 +79,7 @@ pub(super) fn create_consumer<'a>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (key, consumer, wall_ms) = (key(tx, args, 2)?, name(args, 4)?, tx.wall_ms);
+    let (key, consumer, wall_ms) = (key(tx, args, 2)?, name(args, 4)?, tx.options.wall_ms);
     let (stream, mut changes) = (existing(tx, key)?, Changes::default());
     let group = stream.group(name(args, 3)?).ok_or_else(|| no_group(args))?;
     let is_new = stream.consumer(group, consumer).is_none();
@@ -105,7 +105,7 @@ pub(super) fn delete_consumer<'a>(
     changes.remove_consumer((stream, group), consumer_name, consumer);
     let mut edit = changes.edit(stream);
     tx.edit_quietly(key, &mut edit);
-    tx.charge(pending, 0);
+    tx.outcome.charge(pending, 0);
     count(pending, reply)
 }
 

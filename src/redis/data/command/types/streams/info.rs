@@ -100,7 +100,7 @@ pub(super) fn groups<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn consumers<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, wall_ms, mut room) = (key(tx, args, 2)?, tx.wall_ms, Room::for_reply(tx));
+    let (key, wall_ms, mut room) = (key(tx, args, 2)?, tx.options.wall_ms, Room::for_reply(tx));
     let stream = existing(tx, key)?;
     let group = stream.group(name(args, 3)?).ok_or_else(|| no_group(args))?;
     room.take_all(stream.consumers(group).map(|(name, _)| DESCRIPTION_SIZE + name.len()))?;

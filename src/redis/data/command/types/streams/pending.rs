@@ -80,7 +80,7 @@ fn sum_up<'a>(tx: &mut Tx<'_>, (key, group): (Key<'_>, Group), reply: Reply<'_, 
         reply.bulk(name);
         reply.bulk(itoa::Buffer::new().format(*pending).as_bytes());
     }
-    tx.charge(owners.len(), 0);
+    tx.outcome.charge(owners.len(), 0);
     Ok(())
 }
 
@@ -94,7 +94,7 @@ fn list<'a>(
     let owner = filter.consumer.and_then(|name| stream.consumer(group, name));
     let count_max = if filter.consumer.is_some() && owner.is_none() { 0 } else { filter.count_max };
     let all = stream.pending_in(group, owner, filter.ids).inspect(|_| tried += 1);
-    let idle = all.filter(|pending| pending.idle_ms(tx.wall_ms) >= filter.idle_min_ms);
+    let idle = all.filter(|pending| pending.idle_ms(tx.options.wall_ms) >= filter.idle_min_ms);
     let found = Vec::from_iter(
         idle.take(count_max).take_while(|_| tx.meter.allocate(MEMORY_PER_LISTED).is_ok()),
     );
@@ -107,10 +107,10 @@ fn list<'a>(
         reply.array(4);
         pending.id.write(reply);
         reply.bulk(stream.owner_name(group, pending));
-        reply.integer(pending.idle_ms(tx.wall_ms) as i64);
+        reply.integer(pending.idle_ms(tx.options.wall_ms) as i64);
         reply.integer(pending.deliveries as i64);
     }
-    tx.charge(tried, 0);
+    tx.outcome.charge(tried, 0);
     Ok(())
 }
 

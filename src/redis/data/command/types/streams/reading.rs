@@ -43,7 +43,7 @@ pub(super) fn xrange<'a, const IS_REVERSED: bool>(
         count_max = not_negative(args, at + 1)?;
     }
     let (key, mut room) = (key(tx, args, 1)?, Room::for_reply(tx));
-    let (whole_size_max, stream) = (tx.whole_size_max, Stream::read(tx, key)?);
+    let (whole_size_max, stream) = (tx.whole_size_max(), Stream::read(tx, key)?);
     if count_max == 0 && stream.exists() {
         reply.null_list();
         return Ok(());
@@ -73,8 +73,8 @@ fn show<'a>(current: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
 /// XREAD. While the client is blocked, the state saved for the rerun (the memo) holds the ID that each `$` resolved to.
 pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (request, mut room) = (Request::parse(tx, args, false)?, Room::for_reply(tx));
-    let (mut resolved, mut memo) = (tx.block_state().map(Reader), Writer::new());
-    let (mut found, whole_size_max) = (SmallVec::<[_; 2]>::new(), tx.whole_size_max);
+    let (mut resolved, mut memo) = (tx.options.block_state.map(Reader), Writer::new());
+    let (mut found, whole_size_max) = (SmallVec::<[_; 2]>::new(), tx.whole_size_max());
     let (mut needs, mut wrong_type) = (SmallVec::<[_; 2]>::new(), Ok(()));
     for (at, id) in request.ids.iter().enumerate() {
         let key = key(tx, request.keys, at)?;

@@ -145,7 +145,7 @@ fn idle_time<'a>(text: &[u8]) -> Checked<'a, u64> {
 fn timeout<'a>(tx: &Tx<'_>, text: &[u8]) -> Checked<'a, Option<u64>> {
     let ms = integer(text).ok_or(Fixed("ERR timeout is not an integer or out of range"))?;
     let ms = u64::try_from(ms).map_err(|_| Fixed("ERR timeout is negative"))?;
-    i64::try_from(ms.saturating_add(tx.wall_ms))
+    i64::try_from(ms.saturating_add(tx.options.wall_ms))
         .map_err(|_| Fixed("ERR timeout is out of range"))?;
     Ok((ms > 0).then_some(ms))
 }

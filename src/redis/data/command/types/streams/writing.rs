@@ -85,12 +85,12 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     }
     let mut size = 0;
     for word in fields.iter() {
-        size += checked_value(word, tx.limits.value_size_max)?.len();
+        size += checked_value(word, tx.options.limits.value_size_max)?.len();
     }
     if size > ENTRY_SIZE_MAX {
         return Err(Fixed("ERR Elements are too large to be stored"));
     }
-    let (key, wall_ms, edit) = (key(tx, args, 1)?, tx.wall_ms, &mut Edit::new());
+    let (key, wall_ms, edit) = (key(tx, args, 1)?, tx.options.wall_ms, &mut Edit::new());
     let stream = Stream::to_change(tx, key)?;
     if !stream.exists() {
         if options.must_exist {
@@ -272,7 +272,7 @@ impl Options {
         }
         // The elements of the groups come before the entries, so trimming leaves their ranks as they are.
         let (of_groups, groups) = (&mut changes.edit(stream), references.group_count());
-        tx.charge(removed.max(1) * groups, 0);
+        tx.outcome.charge(removed.max(1) * groups, 0);
         tx.edit(key, STREAM, edit);
         tx.edit(key, STREAM, of_groups);
         removed
