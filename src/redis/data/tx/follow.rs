@@ -1,7 +1,7 @@
 //! FOLLOW APPLY, which runs a batch of the source's commands together with the change of a position
 //! (`docs/internals/moving.md`).
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use super::{
     access::Tx,
@@ -21,11 +21,12 @@ use crate::{
         spec::Run,
     },
     lua::Engine,
+    messages::Events,
     store::{
         PREFETCH_MAX,
         strong::{
             Following, PARTIAL_POSITION, POSITION_SIZE_MAX, Prefetched, STREAM_NAME_SIZE_MAX,
-            STREAMS_MAX,
+            STREAMS_MAX, StrongDb,
         },
     },
 };
@@ -63,10 +64,15 @@ pub(super) fn apply(
         _ if tx.meter.allocate(args.size()).is_err() => return,
         _ => Cow::Owned(Vec::from_iter(args.from(6).iter()).concat()),
     };
-    let (before, settings) = (tx.savepoint(), tx.begin_batch());
+    let is_standby = tx.following().standby_source().is_some();
+    let (before, source) = (tx.savepoint(), tx.caller.source(is_standby));
+    let caller = std::mem::replace(&mut tx.caller, source);
+    let (events, propagates) = (tx.options.events, tx.options.propagates);
+    // No expiry time has passed for the commands of the source: it has decided by its own clock that their keys exist.
+    (tx.due_ms, tx.db) = (0, StrongDb::FIRST);
     let mut batch = Batch {
         requests,
-        is_standby: tx.following().standby_source().is_some(),
+        is_standby,
         tx,
         judge,
         lua,
@@ -78,7 +84,8 @@ pub(super) fn apply(
     };
     let outcome = batch.run(&payload);
     let is_staged = batch.is_staged;
-    tx.end_batch(settings);
+    (tx.caller, tx.due_ms) = (caller, tx.options.wall_ms);
+    (tx.options.events, tx.options.propagates) = (events, propagates);
     match outcome {
         Ok(()) => {
             if !is_staged && new.starts_with(PARTIAL_POSITION.as_bytes()) {
@@ -121,6 +128,17 @@ fn check_position(
     } else {
         Ok(())
     }
+}
+
+/// Replaces databases by their staging databases, and empties all staging databases.
+fn switch(tx: &mut Tx<'_>, databases: BTreeSet<StrongDb>) {
+    for db in databases {
+        if tx.peek_tables().counts(db).keys + tx.peek_tables().counts(db.staging()).keys > 0 {
+            tx.set_following_field(Following::STAGING, &[1]);
+            tx.swap(db, db.staging());
+        }
+    }
+    tx.discard_staged();
 }
 
 /// Parses a version that leaves room for later ones.
@@ -287,21 +305,26 @@ impl Batch<'_, '_> {
         match (&word(args, 1).to_ascii_lowercase()[..], args.len()) {
             (b"discard", 2) => tx.discard_staged(),
             (b"dropindexes", 2) if !self.is_staged => tx.drop_indexes(),
-            (b"mark", 2) => tx.set_mark(),
+            (b"mark", 2) => {
+                let mark = tx.peek_tables().version().to_bits().to_le_bytes();
+                tx.set_following_field(Following::MARK, &mark);
+            }
             (b"position", 5) => {
                 check_position(tx, [2, 3, 4].map(|at| word(args, at)), "CONFLICT")?;
                 tx.set_position(word(args, 2), word(args, 4));
             }
             (b"raise", 3) => tx.raise_versions(version(word(args, 2)).ok_or(BAD_VERSION)?),
             (b"stage", 2) => {
-                tx.stage();
-                self.is_staged = true;
+                tx.set_following_field(Following::STAGING, &[1]);
+                // The rest of the batch logs nothing for subscribers and Redis replicas.
+                (tx.options.events, tx.options.propagates) = (Events::NONE, false);
+                (tx.db, self.is_staged) = (StrongDb::FIRST.staging(), true);
             }
             (b"sweep", 4) => self.sweep(args)?,
             (b"switch", 3..) => {
                 let named = args.from(2).iter().map(|db| numbered(tx, integer(db).unwrap_or(-1)));
                 let databases = named.collect::<Result<_, _>>();
-                tx.switch(databases.map_err(|error| error.to_string())?);
+                switch(tx, databases.map_err(|error| error.to_string())?);
             }
             _ => return Err("ERR unknown subcommand or wrong number of arguments".to_owned()),
         }

@@ -6,6 +6,7 @@ use crate::{
     store::strong::{Following, Standing},
 };
 use base::{
+    probe::{Mutant, planted},
     proto::{Args, integer},
     shards::ShardId,
     slot::Slot,
@@ -17,13 +18,27 @@ pub const NO_COPY: &str =
 /// Returns the error for a command of a client, if the standing of the shard forbids it. DBSIZE is always allowed.
 #[inline]
 pub(super) fn refusal(tx: &mut Tx<'_>, called: &Spec) -> Option<String> {
-    if tx.refuses_writes() && called.is("write") {
+    if refuses_writes(tx) && called.is("write") {
         write_refusal(tx.following())
-    } else if tx.refuses_reads() && called.is("readonly") && called.name != "dbsize" {
+    } else if refuses_reads(tx) && called.is("readonly") && called.name != "dbsize" {
         tx.following().is_on().then(|| NO_COPY.to_owned())
     } else {
         None
     }
+}
+
+/// Whether the shard follows a source, so that the running command must not write.
+#[inline]
+pub(super) const fn refuses_writes(tx: &Tx<'_>) -> bool {
+    tx.peek_tables().following().is_on() && !tx.caller.is_source
+}
+
+/// Whether the shard has no complete copy of its source, so that the running command must not read keys.
+#[inline]
+fn refuses_reads(tx: &Tx<'_>) -> bool {
+    tx.peek_tables().following().standing() == Standing::Copying
+        && !tx.caller.is_source
+        && !planted(Mutant::ServesIncompleteCopy)
 }
 
 #[cold]

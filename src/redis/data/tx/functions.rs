@@ -114,9 +114,15 @@ fn load<'a>(
     Ok(())
 }
 
+/// Whether a change of the libraries succeeds if it is already in effect. A client in cluster mode sends its command to
+/// every shard, and expects each of them to accept it.
+const fn accepts_repeats(tx: &Tx<'_>) -> bool {
+    tx.is_sharded && tx.caller.speaks_cluster
+}
+
 /// Whether a library exists with this code, and the client may have loaded it through another shard.
 fn is_repeat(tx: &mut Tx<'_>, name: &[u8], code: &[u8]) -> bool {
-    tx.accepts_repeats() && tx.libraries().get(name).is_some_and(|old| *old.code == *code)
+    accepts_repeats(tx) && tx.libraries().get(name).is_some_and(|old| *old.code == *code)
 }
 
 /// Runs the code of a library, and checks that its names are free among `others`. If `replaces` is true, the names of
@@ -199,7 +205,7 @@ fn restore<'a>(tx: &mut Tx<'_>, lua: &mut Engine, args: Args<'a>) -> Outcome<'a>
 fn delete(tx: &mut Tx<'_>, name: &[u8]) -> Outcome<'static> {
     if tx.libraries().get(name).is_some_and(|library| !library.is_index()) {
         tx.delete_library(name);
-    } else if !tx.accepts_repeats() {
+    } else if !accepts_repeats(tx) {
         return Err(Fixed("ERR Library not found").into());
     }
     Ok(())

@@ -292,7 +292,7 @@ impl Requests {
     }
 
     fn refusal_by_standing(&self, at: usize, tx: &mut Tx<'_>) -> Option<String> {
-        if !tx.refuses_writes() {
+        if !follow_checks::refuses_writes(tx) {
             return None;
         }
         let commands = self.commands(at).filter_map(|args| Spec::of(args).ok());

@@ -33,12 +33,8 @@ pub(crate) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
 
 pub(crate) fn set<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     if args.len() > 3 {
-        return set_if(
-            tx,
-            (args, 2),
-            strings::set_options(args, tx.options.limits.value_size_max)?,
-            reply,
-        );
+        let options = strings::set_options(args, tx.options.limits.value_size_max)?;
+        return set_if(tx, (args, 2), options, reply);
     }
     let value = value(tx, args, 2)?;
     tx.overwrite(key(tx, args, 1)?, value);

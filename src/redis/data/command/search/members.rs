@@ -112,15 +112,10 @@ fn is_member(tx: &Tx<'_>, definition: &Definition, key: &[u8]) -> Checked<'stati
     let (mut work, mut is_member) = (Work::new(steps, steps), Some(true));
     work.set_scratch_max(tx.meter.size_left().max(SCRATCH_MIN));
     let (whole, paths) = (tables.whole(StrongDb::FIRST, record), || definition.paths());
-    read(
-        whole,
-        kind_of(definition),
-        tx.options.wall_ms,
-        (&paths, &Meter::unlimited()),
-        &mut |document| {
-            is_member = search::is_in_index(definition, key, document, &mut work);
-        },
-    );
+    let wall_ms = tx.options.wall_ms;
+    read(whole, kind_of(definition), wall_ms, (&paths, &Meter::unlimited()), &mut |document| {
+        is_member = search::is_in_index(definition, key, document, &mut work);
+    });
     tx.meter.spend(work.total())?;
     Ok(is_member.ok_or_else(|| tx.meter.exceed(tx.meter.too_large()))?)
 }

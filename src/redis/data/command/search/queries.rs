@@ -134,7 +134,7 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
         return Ok(());
     }
     let (at, query) = prepare(tx, called, args)?;
-    if tx.can_pause() {
+    if waiting::can_pause(tx) {
         let ticket = begin(tx, at, query, args, reply);
         follow(tx, ticket, args, reply, false);
         return Ok(());
@@ -192,7 +192,7 @@ fn begin(
     args: Args<'_>,
     reply: &ReplyWriter<'_>,
 ) -> Ticket {
-    let (slice, style, mut words) = (tx.search_slice(), reply.style(), Stored::default());
+    let (slice, style, mut words) = (waiting::search_slice(tx), reply.style(), Stored::default());
     let meter = Meter::new(&tx.options.limits, tx.options.clock, None);
     // A copy that does not fit ends the search at its first step.
     _ = meter.allocate(args.size());

@@ -20,7 +20,7 @@ use base::{
     proto::Args,
 };
 use search::Progress;
-use store::strong::{LocalIndex, Tables};
+use store::strong::{LocalIndex, Pace, Slice, Tables};
 
 /// The slices that a follower's request gets at the leader, where it can't wait: less than a tenth of a second.
 const FORWARDED_SLICES: usize = 32;
@@ -35,6 +35,16 @@ pub(crate) fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool 
     called.reads_index()
         && !planted(Mutant::SearchesPartialIndex)
         && tables.indexes().get(word(args, 1)).is_some_and(waits)
+}
+
+/// Whether the running request can wait for a search. A transaction, a script and a follower's request can't.
+pub(super) const fn can_pause(tx: &Tx<'_>) -> bool {
+    tx.request.nesting.is_none() && !tx.options.is_forwarded
+}
+
+pub(super) fn search_slice(tx: &Tx<'_>) -> Slice {
+    let (steps, size_left) = (Pace::search_steps(tx.options.index_slice), tx.meter.size_left());
+    Slice { steps, clock: tx.options.clock, size_left }
 }
 
 /// Brings the index of a query up to date, if there is one. Returns false if the request has to wait.
@@ -83,13 +93,9 @@ fn finish(tx: &mut Tx<'_>, name: &[u8]) -> Checked<'static, ()> {
 }
 
 fn work_on(tx: &mut Tx<'_>, name: &[u8], slices: usize, skips_rest: bool) -> (Progress, usize) {
-    let preparation = Preparation {
-        wall_ms: tx.options.wall_ms,
-        slice: tx.options.index_slice,
-        slices,
-        skips_rest,
-    };
-    let (of_searches, can_pause) = (tx.search_slice(), tx.can_pause());
+    let (wall_ms, slice) = (tx.options.wall_ms, tx.options.index_slice);
+    let preparation = Preparation { wall_ms, slice, slices, skips_rest };
+    let (of_searches, can_pause) = (search_slice(tx), can_pause(tx));
     tx.update_indexes(|tables, indexes| {
         let Some(at) = indexes.position_of(name) else { return (Progress::Done, 0) };
         let outcome = prepare(tables, indexes, at, preparation);

@@ -55,7 +55,7 @@ impl<'a> Caller<'a> {
 
     /// Returns the caller of the commands in this client's FOLLOW APPLY, which no user restricts. A standby copies all
     /// strong databases, also those that clients can't select.
-    pub(super) fn source(&self, is_standby: bool) -> Self {
+    pub(in crate::tx) fn source(&self, is_standby: bool) -> Self {
         let all_are_strong = self.all_are_strong || is_standby;
         Self { rights: None, newer_rights: None, all_are_strong, is_source: true, ..*self }
     }

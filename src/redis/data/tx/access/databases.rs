@@ -1,14 +1,14 @@
 //! What concerns more than single keys: flushing and swapping databases, the libraries of functions, the following
 //! state, and the ACL users.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
-use super::{Caller, Mode, Tx, options::lift_of};
+use super::{Mode, Tx, options::lift_of};
 use crate::audit::{Flush, FlushKind};
 use crate::messages::Events;
 use crate::store::{
     PageCursor,
-    strong::{Change, Following, Indexes, Libraries, Library, Standing, StrongDb, Tables},
+    strong::{Change, Following, Indexes, Libraries, Library, StrongDb, Tables},
 };
 use crate::tx::removal::IndexDrop;
 use base::{
@@ -18,7 +18,6 @@ use base::{
     record::Version,
     shards::{Catalog, ShardId, SlotSet, creation_key, is_user},
 };
-use store::strong::{Pace, Slice};
 
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
 /// the tables of all slots, which take ten times as much memory.
@@ -108,32 +107,11 @@ impl Tx<'_> {
     }
 }
 
-/// The settings that a batch may change until its end.
-pub(in crate::tx) struct BeforeBatch<'a> {
-    events: Events,
-    propagates: bool,
-    caller: Caller<'a>,
-}
-
 /// Methods for following a source.
-impl<'a> Tx<'a> {
+impl Tx<'_> {
     /// Returns the following state. The reply then depends on every change so far (L3).
     pub(crate) fn following(&mut self) -> &Following {
         self.tables().following()
-    }
-
-    /// Whether the shard follows a source, so that the running command must not write.
-    #[inline]
-    pub(in crate::tx) const fn refuses_writes(&self) -> bool {
-        self.tables.following().is_on() && !self.caller.is_source
-    }
-
-    /// Whether the shard has no complete copy of its source, so that the running command must not read keys.
-    #[inline]
-    pub(in crate::tx) fn refuses_reads(&self) -> bool {
-        self.tables.following().standing() == Standing::Copying
-            && !self.caller.is_source
-            && !planted(Mutant::ServesIncompleteCopy)
     }
 
     pub(crate) fn start_following(&mut self, source: &str) {
@@ -182,51 +160,12 @@ impl<'a> Tx<'a> {
         self.change(None, |_, version| Change::Following { version, stream, value });
     }
 
-    /// Prepares for the commands of the source. They start in database 0, and no expiry time has passed for them: the
-    /// source has decided by its own clock that their keys exist.
-    pub(in crate::tx) fn begin_batch(&mut self) -> BeforeBatch<'a> {
-        (self.due_ms, self.db) = (0, StrongDb::FIRST);
-        let source = self.caller.source(self.tables.following().standby_source().is_some());
-        let caller = std::mem::replace(&mut self.caller, source);
-        BeforeBatch { events: self.options.events, propagates: self.options.propagates, caller }
-    }
-
-    pub(in crate::tx) fn end_batch(&mut self, before: BeforeBatch<'a>) {
-        (self.options.events, self.options.propagates) = (before.events, before.propagates);
-        (self.caller, self.due_ms) = (before.caller, self.options.wall_ms);
-    }
-}
-
-/// Methods for replacing the copy of the source.
-impl Tx<'_> {
-    /// Selects the first staging database. The rest of the batch logs nothing for subscribers and Redis replicas.
-    pub(in crate::tx) fn stage(&mut self) {
-        self.set_following_field(Following::STAGING, &[1]);
-        (self.db, self.options.events, self.options.propagates) =
-            (StrongDb::FIRST.staging(), Events::NONE, false);
-    }
-
-    /// Replaces databases by their staging databases, and empties all staging databases.
-    pub(in crate::tx) fn switch(&mut self, databases: BTreeSet<StrongDb>) {
-        for db in databases {
-            if self.tables.counts(db).keys + self.tables.counts(db.staging()).keys > 0 {
-                self.set_following_field(Following::STAGING, &[1]);
-                self.swap(db, db.staging());
-            }
-        }
-        self.discard_staged();
-    }
-
     pub(in crate::tx) fn discard_staged(&mut self) {
         for db in StrongDb::all().map(StrongDb::staging) {
             if self.tables.counts(db).keys > 0 {
                 self.change(None, |_, version| Change::Flush { db, version });
             }
         }
-    }
-
-    pub(in crate::tx) fn set_mark(&mut self) {
-        self.set_following_field(Following::MARK, &self.tables.version().to_bits().to_le_bytes());
     }
 
     /// Deletes the keys of a slot that have not been written after `mark`.
@@ -326,17 +265,6 @@ impl Tx<'_> {
     #[inline]
     pub(crate) const fn peek_tables(&self) -> &Tables {
         self.tables
-    }
-
-    /// Whether the running request can wait for a search. A transaction, a script and a follower's request can't.
-    pub(crate) const fn can_pause(&self) -> bool {
-        self.request.nesting.is_none() && !self.options.is_forwarded
-    }
-
-    pub(crate) fn search_slice(&self) -> Slice {
-        let (steps, size_left) =
-            (Pace::search_steps(self.options.index_slice), self.meter.size_left());
-        Slice { steps, clock: self.options.clock, size_left }
     }
 
     pub(crate) const fn cursors(&mut self) -> (&mut search::Cursors, &Meter) {

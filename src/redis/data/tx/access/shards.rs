@@ -27,12 +27,6 @@ impl Tx<'_> {
         let slot = Slot::of_tag(prefix, self.tables.slots());
         !self.is_sharded || (slot.is_some() && slot == self.request.slot)
     }
-
-    /// Whether a change of the libraries succeeds if it is already in effect. A client in cluster mode sends its
-    /// command to every shard, and expects each of them to accept it.
-    pub(crate) const fn accepts_repeats(&self) -> bool {
-        self.is_sharded && self.caller.speaks_cluster
-    }
 }
 
 /// Methods for slot moves. These changes cause no keyspace notifications.

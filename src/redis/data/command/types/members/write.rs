@@ -47,11 +47,9 @@ pub(in crate::command::types) fn put<'a, 'p>(
 ) -> Checked<'a, usize> {
     let longest =
         pairs.clone().fold(0, |count_max, pair| pair.0.len().max(pair.1.len()).max(count_max));
-    if longest > tx.options.limits.value_size_max {
-        return Err(CommandError::ValueSize {
-            size: longest,
-            limit: tx.options.limits.value_size_max,
-        });
+    let limit = tx.options.limits.value_size_max;
+    if longest > limit {
+        return Err(CommandError::ValueSize { size: longest, limit });
     }
     let current = Members::of(tx.collection(key, kind)?, kind);
     if kind == Kind::Hash && current.head.deadline.is_some() {

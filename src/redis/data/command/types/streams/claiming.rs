@@ -75,11 +75,8 @@ pub(super) fn xclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let mut claim_options = ClaimOptions::new(
-        args,
-        tx.options.wall_ms,
-        "ERR Invalid min-idle-time argument for XAUTOCLAIM",
-    )?;
+    let bad_idle = "ERR Invalid min-idle-time argument for XAUTOCLAIM";
+    let mut claim_options = ClaimOptions::new(args, tx.options.wall_ms, bad_idle)?;
     let (start, mut count_max, mut at) = (Id::parse_start(word(args, 5))?, DEFAULT_COUNT, 6);
     while let Some(option) = args.get(at) {
         if is(option, "count") && at + 1 < args.len() {

@@ -88,14 +88,8 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let (group, consumer) =
         request.reader.ok_or(Fixed("ERR Missing GROUP option for XREADGROUP"))?;
     let Request { count_max, needs_ack, idle_min_ms, .. } = request;
-    let mut delivery = Delivery {
-        group,
-        consumer,
-        count_max,
-        needs_ack,
-        idle_min_ms,
-        wall_ms: tx.options.wall_ms,
-    };
+    let wall_ms = tx.options.wall_ms;
+    let mut delivery = Delivery { group, consumer, count_max, needs_ack, idle_min_ms, wall_ms };
     let (mut found, mut recheck_ms) = (SmallVec::<[_; 2]>::new(), u64::MAX);
     for Asked { key, behind, idle } in delivery.check(tx, request)? {
         delivery.idle_min_ms.take_if(|_| behind.is_some());
