@@ -12,6 +12,7 @@
 //!
 //! | component | owns |
 //! |---|---|
+//! | `setup` | the settings, and the limits that follow from them |
 //! | [`connections`] | the connections of clients |
 //! | `client` | the requests of clients that wait outside the databases, such as WAIT |
 //! | `accounts` | users and stored scripts, and whether this node knows them well enough to admit clients |

@@ -101,6 +101,7 @@ impl Node {
             synced,
             seed,
         } = config;
+        let setup = Setup::new(slots, limits, timing, access, synced);
         let mut rng = Rng::new(seed);
         let table_seed = rng.bits();
         let store = Store::new(slots, members.cluster_id(), table_seed);
@@ -118,7 +119,7 @@ impl Node {
             numbering: Numbering::default(),
             clients: Clients::new(&members, &limits, &timing, access),
             monitoring: Monitoring {
-                observer: Observer::new(&limits, synced),
+                observer: Observer::new(&setup.settings),
                 stats: Stats::new(now, slots),
             },
             capacity: Capacity::default(),
@@ -140,7 +141,7 @@ impl Node {
             standby: Standby::default(),
             stopping: Stopping::default(),
             members,
-            setup: Setup { slots, limits, timing, access },
+            setup,
         }
     }
 
@@ -521,17 +522,13 @@ impl Node {
 
     /// Whether so many operations are in progress that clients must wait.
     pub(crate) fn is_loaded(&self) -> bool {
-        self.is_crowded() || self.clients.background.load().1 > self.requests_size_max()
+        self.is_crowded() || self.clients.background.load().1 > self.setup.requests_size_max()
     }
 
     /// Whether so many operations are in progress that background jobs must wait.
     pub(crate) fn is_crowded(&self) -> bool {
         let (count, size) = self.under_way();
-        count > self.setup.limits.requests_max || size > self.requests_size_max()
-    }
-
-    pub(crate) fn requests_size_max(&self) -> usize {
-        self.setup.limits.requests_size_max.min(self.capacity.shares.queue_max)
+        count > self.setup.limits.requests_max || size > self.setup.requests_size_max()
     }
 
     /// Whether client requests must wait. While the disk accepts no writes, a full log does not block clients: their
@@ -551,7 +548,7 @@ impl Node {
     pub(crate) fn is_log_backed_up(&self) -> bool {
         let (log, least) = (&self.group_commit, self.setup.limits.checkpoint_pace_min);
         self.is_log_full()
-            || log.gathered() > self.capacity.shares.queue_max
+            || log.gathered() as u64 > self.setup.shares.allowance.unsettled
             || (self.checkpoint.paces_log()
                 && log.gathered() as u64 > self.checkpoint.log_room(log.logged()).max(least))
     }

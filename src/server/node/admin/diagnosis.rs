@@ -299,7 +299,7 @@ fn disk_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
 }
 
 fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
-    let (databases, settings) = (node.databases(), &node.monitoring.observer.settings);
+    let (databases, settings) = (node.databases(), &node.setup.settings);
     let (counted, limit) = (capacity::counted(databases), settings.data_limit());
     let name = if limit == settings.memory_max {
         "max-memory"

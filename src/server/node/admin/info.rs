@@ -142,7 +142,7 @@ pub(super) fn server(node: Process<'_>, now: Now, speaks_cluster: bool, text: &m
     line(text, format_args!("server_time_usec:{}", clock.shown_ms(now.mono) * 1000));
     line(text, format_args!("uptime_in_seconds:{uptime}"));
     line(text, format_args!("uptime_in_days:{}", uptime / (24 * 60 * 60)));
-    if let Some(zone) = node.monitoring.observer.settings.zone.name() {
+    if let Some(zone) = node.setup.settings.zone.name() {
         line(text, format_args!("availability_zone:{zone}"));
     }
     line(text, format_args!("node:{me}"));
@@ -167,7 +167,7 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     line(text, format_args!("blocked_clients:{}", node.clients.census(&node.strong).blocked));
     line(text, format_args!("pubsub_clients:{}", node.clients.listeners.subscribers.len()));
     line(text, format_args!("tracking_clients:{}", node.clients.listeners.trackers.len()));
-    line(text, format_args!("maxclients:{}", node.monitoring.observer.settings.clients_max));
+    line(text, format_args!("maxclients:{}", node.setup.settings.clients_max));
     let (all, until_deleted) = node.strong.sessions.blocking_keys();
     line(text, format_args!("total_blocking_keys:{all}"));
     line(text, format_args!("total_blocking_keys_on_nokey:{until_deleted}"));
@@ -188,7 +188,7 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
 }
 
 fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
-    let (databases, settings) = (node.databases(), &node.monitoring.observer.settings);
+    let (databases, settings) = (node.databases(), &node.setup.settings);
     let counted = capacity::counted(databases);
     node.monitoring.stats.load.write_memory(counted, settings.memory_max, text);
     let bytes: u64 = Db::ALL.into_iter().map(|db| databases.bytes(db)).sum();

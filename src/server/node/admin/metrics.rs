@@ -130,11 +130,7 @@ fn request_metrics(node: &Node, out: &mut Metrics) {
         .by("direction", [("in", traffic.received), ("out", traffic.sent)]);
     out.begin("connections", "Open connections of clients.")
         .is(node.clients.census(&node.strong).open);
-    out.begin("connections_limit", "max-clients.").is(node
-        .monitoring
-        .observer
-        .settings
-        .clients_max);
+    out.begin("connections_limit", "max-clients.").is(node.setup.settings.clients_max);
     out.begin("connections_accepted_total", "Connections so far.").is(stats.connections);
     out.begin("connections_refused_total", "Connections that were refused.").is(stats.turned_away);
     out.begin("access_denied_total", "Failed logins and denied requests.")
@@ -201,10 +197,8 @@ fn peer_metrics(node: &Node, now: Now, out: &mut Metrics) {
 
 fn storage_metrics(node: &Node, out: &mut Metrics) {
     let (databases, checkpoint) = (node.databases(), &node.checkpoint);
-    let (measured, limit) = (
-        node.monitoring.stats.load.measured.unwrap_or_default(),
-        node.monitoring.observer.settings.memory_max,
-    );
+    let (measured, limit) =
+        (node.monitoring.stats.load.measured.unwrap_or_default(), node.setup.settings.memory_max);
     let (logged, (free, total)) = (node.group_commit.logged(), measured.space.bytes.unzip());
     out.begin("keys", "Keys with a value.")
         .by("level", Db::ALL.map(|db| (db.name(), databases.visible(db))));

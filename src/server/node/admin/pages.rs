@@ -67,7 +67,7 @@ pub(crate) fn status_json(node: &Node, now: Now) -> String {
 fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String {
     let problems = problems(node, now);
     let (databases, load, settings) =
-        (node.databases(), &node.monitoring.stats.load, &node.monitoring.observer.settings);
+        (node.databases(), &node.monitoring.stats.load, &node.setup.settings);
     let (free, total) = node.capacity.disk.space.bytes.unzip();
     replies::to_line(&page::Page {
         status: status(node, now, &problems),

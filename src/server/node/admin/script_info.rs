@@ -59,8 +59,7 @@ impl NodeInfo for ScriptInfo<'_> {
 
 impl ScriptInfo<'_> {
     fn memory(&self, tables: &Tables, text: &mut String) {
-        let monitoring = self.process.monitoring;
-        let settings = &monitoring.observer.settings;
+        let (monitoring, settings) = (self.process.monitoring, &self.process.setup.settings);
         let counted = self.leaderless_memory + tables.memory();
         monitoring.stats.load.write_memory(counted, settings.memory_max, text);
         line(text, format_args!("maxmemory_policy:{}", settings.policy));

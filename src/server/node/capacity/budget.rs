@@ -12,6 +12,7 @@ use base::{
     record::NodeId,
     time::{Instant, Millis},
 };
+use strong::Allowance;
 
 /// What the process is assumed to need besides its ledger, unless it is measured to need more. Under a limit of less
 /// than four times as much, a quarter of the limit is assumed.
@@ -31,6 +32,19 @@ const ROOM_MIN_PART: u64 = 64;
 const NEWS_PART: u64 = 8;
 /// Memory that is freed stays resident for a while. Only what has been resident for this long counts as needed.
 const SETTLING: Millis = Millis(2000);
+/// A write is in fewer than this many queues at a time. Each gets that part of the free memory, but between the room
+/// divided by [`QUEUE_MIN_PART`] and by [`QUEUE_PART`].
+const QUEUES: u64 = 8;
+const QUEUE_MIN_PART: u64 = 128;
+const QUEUE_PART: u64 = 16;
+/// Memory is short if less than the room divided by this is free.
+const SHORT_PART: u64 = 5;
+/// A request may always allocate this many bytes, or the limit divided by [`WORK_MIN_PART`] if that is less.
+const WORK_MIN: u64 = 4 << 20;
+const WORK_MIN_PART: u64 = 64;
+/// A client is read at least this many bytes at a time, or the limit divided by [`READ_MIN_PART`] if that is less.
+const READ_MIN: u64 = 4096;
+const READ_MIN_PART: u64 = 512;
 
 /// The bytes that a node holds.
 #[derive(Clone, Copy, Debug, Default)]
@@ -87,26 +101,62 @@ impl MemoryReport {
     }
 }
 
-/// The shares of the room that the node applies itself, and what waits for them.
-#[derive(Clone, Copy, Debug)]
+/// What the shares depend on besides the budget. Sizes are in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Demand {
+    /// The old values that snapshots hold, or `None` without a snapshot.
+    pub(crate) saved: Option<u64>,
+    /// The forwarded requests that have arrived only in part.
+    pub(crate) receiving: u64,
+    /// The replies that wait in the links to followers.
+    pub(crate) unsent_replies: u64,
+    /// Whether the oldest large request waits for memory.
+    pub(crate) is_input_waiting: bool,
+}
+
+/// The shares of the room, in bytes. The default is for a process without a limit.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Shares {
-    /// Whether the shares are computed again at the end of the turn.
-    pub(crate) is_watched: bool,
-    /// When to compute them again, while something waits for memory.
+    /// The shares of the strong databases. `unsettled` also limits the node's other queues of writes.
+    pub(crate) allowance: Allowance,
+    /// What one request may allocate, in place of the fixed limit.
+    pub(crate) work_max: Option<usize>,
+    /// What one peer may leave unacknowledged in databases 1 and 2.
+    pub(crate) outbox_max: Option<usize>,
+}
+
+/// Returns the most memory that a write of `size` bytes needs: for the input, the request, the entry and the data.
+pub(crate) const fn cost_of_request(size: u64) -> u64 {
+    size * 9 / 2
+}
+
+/// The memory for large requests, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InputRoom {
+    /// What the claims may add up to now.
+    pub(crate) available: u64,
+    /// The part of `available` that only the oldest request gets.
+    pub(crate) kept_for_oldest: u64,
+    /// A request that costs more than this is refused without a wait.
+    pub(crate) cost_max: u64,
+}
+
+impl InputRoom {
+    /// Returns the size of the largest request that is ever admitted.
+    pub(crate) const fn size_max(self) -> usize {
+        (self.cost_max / 9 * 2) as usize
+    }
+}
+
+/// When the shares are computed again.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Watch {
+    /// Whether they are computed at the end of the turn.
+    pub(crate) is_on: bool,
+    /// The next time, while something waits for memory.
     pub(crate) due_at: Option<Instant>,
     /// Since when no key may change, because of the old values that snapshots hold.
     pub(crate) held_since: Option<Instant>,
-    /// Bytes of a queue of writes.
-    pub(crate) queue_max: usize,
-    /// Bytes that one request may allocate, in place of the fixed limit.
-    pub(crate) work_max: Option<usize>,
-}
-
-impl Default for Shares {
-    fn default() -> Self {
-        let (queue_max, work_max) = (usize::MAX, None);
-        Self { is_watched: false, due_at: None, held_since: None, queue_max, work_max }
-    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -195,11 +245,6 @@ impl Budget {
         self.free().abs_diff(self.reported_free) > self.room() / NEWS_PART
     }
 
-    /// Returns the least that a peer has free. It can't refuse a write that this node admits.
-    pub(crate) fn least_free_of_peers(&self) -> u64 {
-        self.free_of_peers.values().copied().min().unwrap_or(u64::MAX)
-    }
-
     /// Returns the data that fit the smallest member, or 0 if this node has no limit.
     pub(crate) fn data_max(&self) -> u64 {
         let of_peers = self.peers.values().map(|peer| peer.data_max());
@@ -207,17 +252,17 @@ impl Budget {
     }
 
     /// Returns the bytes that this node has for everything but the data.
-    pub(crate) fn room(&self) -> u64 {
+    fn room(&self) -> u64 {
         self.report().room_beside(self.ledger.data)
     }
 
     /// Like [`Budget::room`], for the member that has least.
-    pub(crate) fn smallest_room(&self) -> u64 {
+    fn smallest_room(&self) -> u64 {
         self.peers.values().map(|it| it.room_beside(self.ledger.data)).fold(self.room(), u64::min)
     }
 
     /// Returns the part of the room that the ledger leaves.
-    pub(crate) fn unused(&self) -> u64 {
+    fn unused(&self) -> u64 {
         self.room().saturating_sub(self.ledger.total() - self.ledger.data)
     }
 
@@ -228,14 +273,60 @@ impl Budget {
         self.unused().saturating_sub(latest.saturating_sub(self.settled()))
     }
 
-    /// Returns the bytes that one request may allocate. Every member stores its changes.
-    pub(crate) fn work_max(&self) -> u64 {
-        self.free().min(self.smallest_room())
+    /// Divides the room. The process must have a limit.
+    pub(crate) fn shares(&self, demand: Demand) -> Shares {
+        let (room, free, is_short) = (self.room(), self.free(), self.is_short());
+        let queue_max = (free / QUEUES).clamp(room / QUEUE_MIN_PART, room / QUEUE_PART);
+        let allowance = Allowance {
+            unsettled: queue_max,
+            kept: if is_short || demand.is_input_waiting { 0 } else { room / 8 },
+            kept_for_snapshot: if is_short { queue_max } else { room / 4 },
+            received: (self.unused() + demand.receiving) / 3,
+            holds_writes: demand.saved.is_some_and(|saved| saved > room / 3 || is_short)
+                && !planted(Mutant::KeepsEveryOldValue),
+            holds_attempts: self.ledger.replies + demand.unsent_replies > queue_max,
+        };
+        // Every member stores the changes of a request.
+        let work_max = free.min(self.smallest_room()).max(WORK_MIN.min(self.limit / WORK_MIN_PART));
+        Shares { allowance, work_max: Some(work_max as usize), outbox_max: Some(room as usize / 8) }
+    }
+
+    /// Returns the memory for large requests, in a cluster with this many members.
+    pub(crate) fn input_room(&self, members: usize) -> InputRoom {
+        // A peer can't refuse a write that this node admits.
+        let unclaimed = self.free_of_peers.values().copied().fold(self.free(), u64::min);
+        let requests = self.ledger.requests;
+        let available = unclaimed.saturating_sub(cost_of_request(requests) - requests);
+        // All members admit requests into the same memory, so each takes only its share beyond the oldest one.
+        let kept_for_oldest = (available - available / (members as u64 + 1)).max(self.room() / 2);
+        InputRoom { available, kept_for_oldest, cost_max: self.smallest_room() }
+    }
+
+    /// Returns the bytes that the clients may hold even if memory is short.
+    pub(crate) fn client_share(&self) -> usize {
+        self.room() as usize / 8
+    }
+
+    pub(crate) fn read_min(&self) -> usize {
+        READ_MIN.min(self.limit / READ_MIN_PART) as usize
+    }
+
+    /// Whether the clients must give up the buffers that they keep for reuse.
+    pub(crate) fn wants_spare_buffers(&self) -> bool {
+        self.free() < self.room() / 2 && self.ledger.clients > self.client_share() as u64
+    }
+
+    pub(crate) fn wants_readers_closed(&self) -> bool {
+        self.is_short() && self.ledger.clients > self.client_share() as u64
     }
 
     /// Whether so much is free that the next measurement comes in time to notice a shortage.
     pub(crate) fn is_ample(&self) -> bool {
         self.unlisted.is_some() && self.free() > self.limit / 2
+    }
+
+    fn is_short(&self) -> bool {
+        self.free() < self.room() / SHORT_PART
     }
 
     fn settled(&self) -> u64 {
@@ -300,7 +391,7 @@ mod tests {
     fn the_smallest_member_counts_while_it_is_one() {
         let (mut large, small) = (budget(4096, 100), budget(512, 100));
         large.on_reported(NodeId(1), small.report(), 7);
-        assert_eq!(large.least_free_of_peers(), 7);
+        assert_eq!(large.input_room(2).available, 7);
         assert_eq!((large.data_max(), large.smallest_room()), (small.data_max(), small.room()));
         large.on_reported(NodeId(1), MemoryReport { ceiling: 5, ..small.report() }, 7);
         assert_eq!(large.data_max(), 5);
@@ -308,5 +399,66 @@ mod tests {
         assert_eq!(large.data_max(), small.data_max(), "its limit counts while it is down");
         large.follow_peers(|_| false, Votes::default());
         assert_eq!(large.data_max(), 3536 * MIB);
+    }
+
+    /// Returns a budget with a room of 640 MiB, of which the clients hold `clients` MiB.
+    fn with_clients(clients: u64) -> Budget {
+        let mut budget = budget(1024, 272);
+        budget.ledger.clients = clients * MIB;
+        assert_eq!(budget.room(), 640 * MIB);
+        budget
+    }
+
+    #[test]
+    fn the_shares_shrink_with_the_free_memory_down_to_their_minimum() {
+        let in_mib = |clients| {
+            let Shares { allowance: it, work_max, .. } =
+                with_clients(clients).shares(Demand::default());
+            let work_max = work_max.expect("there is a limit") as u64;
+            [it.unsettled, it.kept, it.kept_for_snapshot, it.received, work_max].map(|it| it / MIB)
+        };
+        assert_eq!(in_mib(0), [40, 80, 160, 213, 640]);
+        assert_eq!(in_mib(512), [16, 80, 160, 42, 128]);
+        assert_eq!(in_mib(520), [15, 0, 15, 40, 120], "memory is short");
+        assert_eq!(in_mib(700), [5, 0, 5, 0, 4]);
+    }
+
+    #[test]
+    fn snapshots_hold_writes_and_unsent_replies_hold_attempts() {
+        let holds_writes = |clients, saved| {
+            with_clients(clients)
+                .shares(Demand { saved, ..Demand::default() })
+                .allowance
+                .holds_writes
+        };
+        assert!(!holds_writes(0, Some(213 * MIB)) && holds_writes(0, Some(214 * MIB)));
+        assert!(!holds_writes(520, None) && holds_writes(520, Some(0)));
+
+        let mut budget = with_clients(0);
+        budget.ledger.replies = 30 * MIB;
+        let holds_attempts = |unsent_replies| {
+            budget.shares(Demand { unsent_replies, ..Demand::default() }).allowance.holds_attempts
+        };
+        assert!(!holds_attempts(10 * MIB) && holds_attempts(10 * MIB + 1));
+    }
+
+    #[test]
+    fn a_large_request_gets_what_admitted_requests_and_kept_entries_leave() {
+        let mut budget = with_clients(0);
+        budget.ledger.requests = 40 * MIB;
+        let InputRoom { available, kept_for_oldest, cost_max } = budget.input_room(3);
+        assert_eq!([available, kept_for_oldest, cost_max].map(|it| it / MIB), [460, 345, 640]);
+        let waiting = Demand { is_input_waiting: true, ..Demand::default() };
+        assert_eq!(budget.shares(waiting).allowance.kept, 0);
+    }
+
+    #[test]
+    fn clients_lose_their_spare_buffers_before_their_connections() {
+        let wants = |budget: Budget| (budget.wants_spare_buffers(), budget.wants_readers_closed());
+        let steps = [320, 321, 513].map(with_clients).map(wants);
+        assert_eq!(steps, [(false, false), (true, false), (true, true)]);
+        let mut budget = with_clients(80);
+        budget.ledger.replication = 560 * MIB;
+        assert_eq!(wants(budget), (false, false), "the clients are within their share");
     }
 }

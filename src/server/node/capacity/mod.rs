@@ -28,7 +28,7 @@ pub(crate) use memory::counted;
 
 use crate::peers::Peers;
 use base::record::Db;
-use budget::{Budget, Shares};
+use budget::{Budget, Watch};
 use disk::{Disk, room_kept};
 use eviction::Eviction;
 use leaderless::Replica;
@@ -55,9 +55,7 @@ const NO_DISKS: &str =
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Capacity {
     pub(crate) budget: Budget,
-    pub(crate) shares: Shares,
-    /// The bytes of memory that the system allows the process, or 0 if that is unknown.
-    pub(crate) system_limit: u64,
+    pub(crate) watch: Watch,
     /// Whether the data are near the limit that follows from the memory of the process.
     pub(crate) is_near_limit: bool,
     pub(crate) disk: Disk,

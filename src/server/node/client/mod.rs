@@ -14,7 +14,7 @@ use crate::{
         list,
         state::{Caller, Client, ClientInfo, InputState, Wrote},
     },
-    monitoring::{Monitoring, load::Asked, monitor::Monitors, stats::Stats},
+    monitoring::{load::Asked, monitor::Monitors, stats::Stats},
     numbering,
     pubsub::Listeners,
     replicas::Replicas,
@@ -173,7 +173,8 @@ impl Clients {
         &mut self,
         link: LinkId,
         others: usize,
-        monitoring: &mut Monitoring,
+        clients_max: usize,
+        stats: &mut Stats,
     ) -> bool {
         let is_local = self.table.change(link, |client| {
             client.fresh = false;
@@ -181,10 +182,9 @@ impl Clients {
         });
         let reserved =
             if is_local == Some(true) { 0 } else { self.table.limits.clients_reserved() };
-        let has_room =
-            self.table.count() + others + reserved <= monitoring.observer.settings.clients_max;
+        let has_room = self.table.count() + others + reserved <= clients_max;
         if !has_room {
-            self.table.turn_away(link, &mut monitoring.stats);
+            self.table.turn_away(link, stats);
         }
         has_room
     }

@@ -177,7 +177,7 @@ fn check_limits(
 ) -> Result<(), &'static str> {
     let of_size = if called.may_write { shortage_for(node, args.size()) } else { None };
     let (databases, settings) =
-        (Databases::of(&node.replica.store, &node.tables), &node.monitoring.observer.settings);
+        (Databases::of(&node.replica.store, &node.tables), &node.setup.settings);
     let connection = &node.clients.table.current().connection;
     node.capacity.admit((databases, settings), connection.db(), called, args, of_size)?;
     // EXEC checks the queued requests again, and only then are their keys used.
@@ -194,7 +194,7 @@ fn check_limits(
 /// Returns the error for a write of `size` bytes by the current client, if it is too large for the room that is left.
 fn shortage_for(node: &mut Node, size: usize) -> Option<&'static str> {
     let (databases, settings) =
-        (Databases::of(&node.replica.store, &node.tables), &node.monitoring.observer.settings);
+        (Databases::of(&node.replica.store, &node.tables), &node.setup.settings);
     if node.clients.table.current().connection.db() == Db::STRONG {
         return node.capacity.shortage_for(databases, settings, size);
     }

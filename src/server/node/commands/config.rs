@@ -5,10 +5,8 @@ use super::{
     persistence::{require_persistence, want_append_only},
 };
 use crate::{
-    Addresses, LinkId, Node,
-    accounts::catalog_writer::Change,
-    client::sleep::Delayed,
-    monitoring::{cross_slot::CrossSlot, observer::Observer},
+    Addresses, LinkId, Node, accounts::catalog_writer::Change, client::sleep::Delayed,
+    monitoring::cross_slot::CrossSlot,
 };
 use base::{
     proto::{Args, Stored},
@@ -45,21 +43,17 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         return Err(Syntax);
     }
     check_refusals(call, pairs)?;
-    let observer = &call.node.monitoring.observer;
-    let (before, tuning_before) = (observer.settings, observer.tuning.clone());
+    let before = call.node.setup.clone();
     let password = match parameters(call).set(pairs) {
         Ok(password) => password,
         Err(wrong) => return fail(wrong, reply),
     };
-    on_accepted(call, &tuning_before, password);
-    let undo = |observer: &mut Observer| {
-        observer.settings = before;
-        observer.tuning = tuning_before;
-    };
-    let events = Some(call.node.settings().events).filter(|events| *events != before.events);
+    on_accepted(call, &before.tuning, password);
+    let events =
+        Some(call.node.settings().events).filter(|events| *events != before.settings.events);
     if (events.is_some() || password.is_some()) && call.node.has_several_shards() {
         // The first shard may refuse these parameters, so they can't be set together with others.
-        undo(&mut call.node.monitoring.observer);
+        call.node.setup = before;
         if pairs.len() > 2 {
             return Err(Fixed(NOT_ALONE));
         }
@@ -70,7 +64,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     }
     if let Some(password) = password {
         // The password needs a majority, and the other parameters wait for it.
-        undo(&mut call.node.monitoring.observer);
+        call.node.setup = before;
         if let Some(Answer::Error(error)) = events.and_then(|_| call.node.replica.write_refusal()) {
             return fail(error, reply);
         }
@@ -87,7 +81,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     if let Some(Answer::Error(error)) =
         events.map(|events| call.node.catalog_writer(call.now).set_events(events))
     {
-        undo(&mut call.node.monitoring.observer);
+        call.node.setup = before;
         return fail(error, reply);
     }
     pairs.pairs().for_each(|(name, value)| warn_if_ambiguous(name, value));
@@ -196,12 +190,11 @@ fn parameters<'c>(call: &'c mut Call<'_>) -> Parameters<'c> {
 
 /// Returns the parameters for a client that has connected to `address`.
 fn parameters_at(node: &mut Node, address: std::net::SocketAddr) -> Parameters<'_> {
-    let Observer { settings, tuning, .. } = &mut node.monitoring.observer;
     let unix_socket = node.clients.unix_socket.as_ref();
     let unix_socket = unix_socket.map(|socket| (socket.path.as_path(), socket.mode));
     Parameters {
-        settings,
-        tuning,
+        settings: &mut node.setup.settings,
+        tuning: &mut node.setup.tuning,
         address,
         unix_socket,
         acl_file: node.clients.accounts.acl_files.path(),

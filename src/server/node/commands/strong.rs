@@ -248,7 +248,7 @@ fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), 
         None => Vec::from_iter(lookup.resolved),
     };
     let node = &mut *call.node;
-    let (databases, settings) = (node.databases(), &node.monitoring.observer.settings);
+    let (databases, settings) = (node.databases(), &node.setup.settings);
     let shortage = node.capacity.shortage_in(Db::STRONG, databases, settings);
     let shortage =
         shortage.or_else(|| node.capacity.shortage_for(databases, settings, request.args.size()));

@@ -5,7 +5,10 @@
 //! room is kept for the oldest request, which can therefore be completed however many others are half read.
 
 use super::state::{Client, InputState};
-use crate::LinkId;
+use crate::{
+    LinkId,
+    capacity::budget::{InputRoom, cost_of_request},
+};
 use base::{
     limits::Timing,
     probe::{Mutant, planted},
@@ -15,29 +18,6 @@ use net::Table;
 
 /// A request of up to this many bytes needs no admission, unless memory is short.
 pub(super) const SMALL_INPUT_MAX: usize = 64 * 1024;
-
-/// Returns the most memory that a write of `size` bytes needs: for the input, the request, the entry and the data.
-pub(crate) const fn cost_of_request(size: u64) -> u64 {
-    size * 9 / 2
-}
-
-/// The memory for large requests, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct InputRoom {
-    /// What the claims may add up to now.
-    pub(crate) available: u64,
-    /// The part of `available` that only the oldest request gets.
-    pub(crate) kept_for_oldest: u64,
-    /// A request that costs more than this is refused without a wait.
-    pub(crate) cost_max: u64,
-}
-
-impl InputRoom {
-    /// Returns the size of the largest request that is ever admitted.
-    pub(super) const fn size_max(self) -> usize {
-        (self.cost_max / 9 * 2) as usize
-    }
-}
 
 /// The requests that have or need an admission, oldest first.
 #[derive(Clone, Debug, Hash)]

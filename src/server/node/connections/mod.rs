@@ -18,6 +18,7 @@ use std::collections::VecDeque;
 
 use crate::{
     Action, LinkId,
+    capacity::budget::InputRoom,
     monitoring::{Monitoring, stats::Stats},
 };
 use base::{
@@ -39,7 +40,6 @@ pub use connection::{After, Connection, Done, Input, Note, Server, Submission, T
 pub(crate) use connection::{
     Finishing, NO_TRACKING_HERE, ReplyMode, Role, Tracking, TrackingMode, Transaction, push,
 };
-pub(crate) use inputs::{InputRoom, cost_of_request};
 
 /// Maximum number of connections to the HTTP port. Each lasts for one request.
 const FOR_PAGES_MAX: usize = 32;

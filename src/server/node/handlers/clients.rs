@@ -125,7 +125,7 @@ impl Node {
 
     pub fn handle_measured(&mut self, now: Now, mut measured: Measured) {
         let now = self.replica.wall_clock.read(now);
-        self.capacity.system_limit = measured.allowed_bytes.unwrap_or(0);
+        self.setup.system_limit = measured.allowed_bytes.unwrap_or(0);
         self.follow_process_limit();
         measured.allowed_bytes = Some(self.settings().process_limit).filter(|limit| *limit > 0);
         self.monitoring.on_measured(now.mono, measured, &self.replica, &self.strong);
@@ -258,27 +258,26 @@ impl Node {
     }
 
     pub const fn settings(&self) -> &Settings {
-        &self.monitoring.observer.settings
+        &self.setup.settings
     }
 
     pub fn set_settings(&mut self, settings: Settings) {
-        // `events` is a cluster-wide setting, so it keeps its value.
-        self.monitoring.observer.settings = Settings { events: self.settings().events, ..settings };
-        self.monitoring.observer.slow_log.trim(&settings);
+        self.setup.set_settings(settings);
+        self.monitoring.observer.follow(&settings);
         self.clients.table.follow(&settings, &self.setup.limits);
         self.capacity.eviction.is_asked = true;
         self.follow_process_limit();
         self.follow_placement();
-        self.dumps.iter_mut().for_each(|dumps| dumps.follow(&self.monitoring.observer.tuning));
+        self.dumps.iter_mut().for_each(|dumps| dumps.follow(&self.setup.tuning));
     }
 
     pub const fn tuning(&self) -> &Tuning {
-        &self.monitoring.observer.tuning
+        &self.setup.tuning
     }
 
     pub fn set_tuning(&mut self, tuning: Tuning) {
         self.dumps.iter_mut().for_each(|dumps| dumps.follow(&tuning));
-        self.monitoring.observer.tuning = tuning;
+        self.setup.tuning = tuning;
     }
 
     /// Makes these commands unknown to clients, and to the scripts that this node runs.
@@ -293,7 +292,7 @@ impl Node {
 
     /// Returns a meter for a request that this node runs outside the strong databases.
     pub(crate) fn meter(&self) -> Meter {
-        Meter::new(&self.request_limits(), self.strong.hooks.clock, None)
+        Meter::new(&self.setup.request_limits(), self.strong.hooks.clock, None)
     }
 
     /// Calls [`Node::set_password`], and seeds the generator for ACL GENPASS. Must be called before the log is
@@ -306,7 +305,7 @@ impl Node {
     /// Sets the password that the default user has until the cluster stores rules for that user. If those rules lack
     /// the password, a warning is logged.
     pub fn set_password(&mut self, password: &[u8]) {
-        let settings = &mut self.monitoring.observer.settings;
+        let settings = &mut self.setup.settings;
         self.clients.accounts.set_password(password, &self.replica.store, settings);
     }
 
@@ -414,7 +413,8 @@ impl Node {
                 if !self.clients.on_identified(
                     link,
                     self.sentinel_links(),
-                    &mut self.monitoring,
+                    self.setup.settings.clients_max,
+                    &mut self.monitoring.stats,
                 ) => {}
             Some(_) | None => self.run_client(now, link, Input::Bytes(bytes)),
         }
@@ -534,7 +534,7 @@ impl Node {
             tables: &mut self.tables,
             table: &mut self.clients.table,
             rng: &mut self.rng,
-            settings: &self.monitoring.observer.settings,
+            settings: &self.setup.settings,
             stats: &mut self.monitoring.stats,
         };
         self.clients.replicas.run(now, &mut source);

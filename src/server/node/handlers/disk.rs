@@ -327,7 +327,7 @@ impl Node {
     #[must_use]
     pub fn is_checkpoint_behind(&self) -> bool {
         self.checkpoint.is_behind(self.group_commit.logged())
-            || self.capacity.shares.due_at.is_some()
+            || self.capacity.watch.due_at.is_some()
             || (self.strong.replicator.needs_checkpoint() && !self.peers.are_quorum())
     }
 
@@ -426,7 +426,7 @@ impl Node {
     /// [`Node::poll_dump`] after each turn.
     pub fn enable_dumps(&mut self, now: Now, dumped: Dumped) {
         let dumps = self.dumps.insert(Box::new(Dumps::new(now, dumped)));
-        dumps.follow(&self.monitoring.observer.tuning);
+        dumps.follow(&self.setup.tuning);
     }
 
     /// Returns the next part of a dump. `has_room` is whether the driver can take one now.

@@ -197,8 +197,8 @@ impl Node {
         self.watch_stalls(now);
         self.clients.close_overdue(now, &mut self.monitoring.stats);
         let is_full = self.is_log_backed_up() || self.is_loaded();
-        let observer = &self.monitoring.observer;
-        self.clients.close_idle(now, observer.settings.idle_seconds, is_full, &observer.monitors);
+        let monitors = &self.monitoring.observer.monitors;
+        self.clients.close_idle(now, self.setup.settings.idle_seconds, is_full, monitors);
         self.forget_closed();
         self.clients.pauses.look(now, is_full, &mut self.clients.table);
         if self.stopping.draining.is_some_and(|until| until <= now.mono) {
@@ -224,7 +224,7 @@ impl Node {
         due.maybe(self.levels.as_ref().and_then(|levels| levels.next_timer()));
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.capacity.eviction.due_at);
-        due.maybe(self.capacity.shares.due_at);
+        due.maybe(self.capacity.watch.due_at);
         due.maybe(self.sentinel.as_ref().and_then(|sentinel| sentinel.next_timer()));
         due.maybe(self.cluster_port.as_ref().and_then(|port| port.next_timer()));
         due.get()
@@ -315,7 +315,7 @@ impl Node {
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
         let databases = Databases::of(&self.replica.store, &self.tables);
-        let own = &self.monitoring.observer.settings;
+        let own = &self.setup.settings;
         if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, databases, own) {
             self.strong.replicator.send_memory_limit(limit, own.policy);
         }
@@ -372,7 +372,7 @@ impl Node {
                 let users = self.clients.accounts.logged.read_records(&self.replica.store);
                 self.follow_logged_users(now, users);
             }
-            let settings = &mut self.monitoring.observer.settings;
+            let settings = &mut self.setup.settings;
             self.clients.read_changed(now, changed, &self.replica, settings);
             if has_catalog {
                 self.read_catalog(now);
@@ -439,7 +439,7 @@ impl Node {
         if self.strong.imports() && self.votes() {
             self.run_import();
         }
-        self.capacity.usage.follow_policy(now.mono, self.monitoring.observer.settings.policy.order);
+        self.capacity.usage.follow_policy(now.mono, self.setup.settings.policy.order);
         self.capacity.usage.take_unsent(|keys| {
             let in_reach = self.peers.iter().filter(|peer| peer.votes_in_reach());
             in_reach.for_each(|peer| self.strong.replicator.send_used_keys(peer.id, keys));
@@ -558,18 +558,16 @@ impl Node {
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
 
-        let limits = self.request_limits();
+        let limits = self.setup.request_limits();
         let Self { setup, members, cluster, monitoring, peers, .. } = self;
         let (clock, incarnation) = (&self.replica.wall_clock, self.replica.incarnation());
         let process = Process { setup, members, cluster, monitoring, clock, incarnation };
-        let (databases, has_limit) = (
-            Databases::of(&self.replica.store, &self.tables),
-            monitoring.observer.settings.memory_max > 0,
-        );
+        let (databases, has_limit) =
+            (Databases::of(&self.replica.store, &self.tables), setup.settings.memory_max > 0);
         let leaderless_memory =
             if has_limit { counted(databases) - self.tables.memory() } else { 0 };
         let info = ScriptInfo { now, process, peers, leaderless_memory };
-        let usage = self.capacity.usage_view(now.mono, &monitoring.observer.settings);
+        let usage = self.capacity.usage_view(now.mono, &setup.settings);
         let turn = &mut Turn {
             now,
             is_paused: self.clients.client_pause.is_on(),
@@ -580,7 +578,7 @@ impl Node {
             rng: &mut self.rng,
             is_reluctant,
 
-            events: monitoring.observer.settings.events,
+            events: setup.settings.events,
             info: Some(&info),
             usage: Some(&usage),
             headroom: None,

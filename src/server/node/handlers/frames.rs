@@ -232,11 +232,7 @@ impl Node {
         let heard = self.with_strong(now, |strong, turn| strong.handle_frame(turn, from, part));
         match heard.map_err(Hangup::Strong)? {
             Notification::Limit(limit, policy) => {
-                if self.capacity.lowest.on_heard(
-                    now.mono,
-                    (limit, policy),
-                    &self.monitoring.observer.settings,
-                ) {
+                if self.capacity.lowest.on_heard(now.mono, (limit, policy), &self.setup.settings) {
                     self.capacity.eviction.due_at = Some(now.mono);
                 }
             }

@@ -147,7 +147,7 @@ impl Node {
                 }
             }
             ReplyTo::Part { fan_out, index } => {
-                let limits = &self.request_limits();
+                let limits = &self.setup.request_limits();
                 if let Some(answered) =
                     self.clients.fan_outs.on_answer(fan_out, index, answer, limits)
                 {
@@ -275,9 +275,10 @@ impl Node {
         let is_fit =
             self.votes() && self.strong.log().has_all_keys() && self.peers.service == Service::Full;
         let ((count, size), limits) = (self.quorum.load(), &self.setup.limits);
-        let is_busy =
-            self.is_log_full() || count > limits.requests_max || size > self.requests_size_max();
-        let limits = self.request_limits();
+        let is_busy = self.is_log_full()
+            || count > limits.requests_max
+            || size > self.setup.requests_size_max();
+        let limits = self.setup.request_limits();
         let levels = self.levels.as_deref_mut()?;
         levels.follow(self.strong.shard.committed_state(), is_fit, self.strong.shard.is_held);
         self.replica.set_connectivity(self.peers.connectivity(self.cluster.votes()));
@@ -296,7 +297,7 @@ impl Node {
 
             capacity: &mut self.capacity,
             members: &self.members,
-            settings: &self.monitoring.observer.settings,
+            settings: &self.setup.settings,
             is_busy,
             stops: self.stopping.draining.is_some(),
         };

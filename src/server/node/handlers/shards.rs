@@ -35,13 +35,13 @@ macro_rules! local_status {
         let databases = Databases::of(&$node.replica.store, &$node.tables);
         LocalStatus {
             members: &$node.members,
-            is_synced: $node.monitoring.observer.settings.synced,
+            is_synced: $node.setup.settings.synced,
             directory: &$node.directory,
             keys: $node.tables.keys_and_bytes().0 - $node.tables.staged_keys()
                 + databases.live(Db::QUORUM)
                 + databases.live(Db::EVENTUAL),
             bytes: memory::counted(databases),
-            memory_max: $node.monitoring.observer.settings.data_limit(),
+            memory_max: $node.setup.settings.data_limit(),
             all_have_users: $node.clients.accounts.all_have_catalog(&$node.peers),
             all_are_here: $node
                 .peers
@@ -148,7 +148,7 @@ impl Node {
         if self.strong.shard.committed_state().is_some() || self.strong.sessions.has_routed() {
             self.ensure_shards();
         }
-        let limits = self.request_limits();
+        let limits = self.setup.request_limits();
         if let Some(shards) = &mut self.shards {
             let addresses =
                 |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
@@ -171,7 +171,7 @@ impl Node {
         }
         if self.shards.is_some() {
             self.share_users(now);
-            let is_wanted = tracks_usage(&self.monitoring.observer.settings);
+            let is_wanted = tracks_usage(&self.setup.settings);
             if let Some(used) = self.strong.shards().poll_keys_used_by_origins(is_wanted) {
                 self.capacity.usage.on_reported(
                     now.mono,

@@ -37,7 +37,7 @@ macro_rules! catalog_writer {
             replica: &mut $node.replica,
             group_commit: &mut $node.group_commit,
             tables: &$node.tables,
-            settings: &mut $node.monitoring.observer.settings,
+            settings: &mut $node.setup.settings,
             fullness: $node.capacity.disk.space.fullness,
         }
     };
@@ -225,10 +225,10 @@ impl Node {
     }
 
     pub(crate) fn follow_logged_users(&mut self, now: Now, users: Arc<Catalog>) {
-        let (clients, observer) = (&mut self.clients, &mut self.monitoring.observer);
+        let clients = &mut self.clients;
         clients.accounts.follow_logged(now, users, &self.replica, &mut clients.table);
-        observer.settings.has_password = clients.accounts.has_password();
-        clients.enforce_rules(now, &mut self.strong, &observer.monitors);
+        self.setup.settings.has_password = clients.accounts.has_password();
+        clients.enforce_rules(now, &mut self.strong, &self.monitoring.observer.monitors);
         self.forget_closed();
     }
 }
@@ -314,7 +314,7 @@ impl Node {
     pub fn declare_events(&mut self, now: Now, events: Events) {
         let accounts = &mut self.clients.accounts;
         accounts.declared_events = Some(events::Declared { events, started_ms: now.wall_ms });
-        self.monitoring.observer.settings.events = accounts.events(&self.replica.store);
+        self.setup.settings.events = accounts.events(&self.replica.store);
     }
 }
 
@@ -358,10 +358,10 @@ impl Node {
     }
 
     fn set_starting_users(&mut self, now: Now, file: Option<AclFile>) {
-        let (clients, observer) = (&mut self.clients, &mut self.monitoring.observer);
+        let clients = &mut self.clients;
         clients.accounts.set_starting_users(now, file, &self.replica, &mut clients.table);
-        observer.settings.has_password = clients.accounts.has_password();
-        clients.enforce_rules(now, &mut self.strong, &observer.monitors);
+        self.setup.settings.has_password = clients.accounts.has_password();
+        clients.enforce_rules(now, &mut self.strong, &self.monitoring.observer.monitors);
         self.forget_closed();
     }
 

@@ -4,8 +4,7 @@
 //! Commands are timed by the clock that the driver lends, and waits by the times of turns. Without that clock, as in
 //! simulations, commands take no time.
 //!
-//! Except for the settings, none of this influences what the node does, so it is left out of the hash of the node's
-//! state.
+//! None of this influences what the node does, so it is left out of the hash of the node's state.
 
 use std::{
     collections::BTreeMap,
@@ -23,13 +22,12 @@ use super::{
 };
 use crate::{LinkId, monitoring::note::Note, peers::reach::ReachLog};
 use base::{
-    limits::Limits,
     proto::Args,
     time::{Instant, Millis, Now},
 };
 use data::{
     acl::{AclLog, Denial},
-    command::{Spec, abridged::Abridged, parameters::Settings, tuning::Tuning},
+    command::{Spec, abridged::Abridged, parameters::Settings},
     lua::FailedCall,
 };
 
@@ -38,8 +36,8 @@ const WAIT_EVENTS: [&str; 3] = ["wait-queue", "wait-disk", "wait-majority"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Observer {
-    pub(crate) settings: Settings,
-    pub(crate) tuning: Tuning,
+    /// The settings as of the last [`Observer::follow`], for the thresholds and lengths of the logs.
+    settings: Settings,
     pub(crate) slow_log: SlowLog,
     pub(crate) acl_log: AclLog,
     pub(crate) latency: Latency,
@@ -74,10 +72,9 @@ struct Calls {
 }
 
 impl Observer {
-    pub(crate) fn new(limits: &Limits, synced: bool) -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         Self {
-            settings: Settings::new(limits, synced),
-            tuning: Tuning::default(),
+            settings: *settings,
             slow_log: SlowLog::default(),
             acl_log: AclLog::default(),
             latency: Latency::default(),
@@ -93,6 +90,12 @@ impl Observer {
             errors: BTreeMap::new(),
             turn_at: Instant::ZERO,
         }
+    }
+
+    /// Applies changed settings.
+    pub(crate) fn follow(&mut self, settings: &Settings) {
+        self.settings = *settings;
+        self.slow_log.trim(settings);
     }
 
     /// Resets the counters for CONFIG RESETSTAT.

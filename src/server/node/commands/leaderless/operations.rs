@@ -108,7 +108,7 @@ fn start_unsampled(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) ->
 /// Writes the reply to a request whose operations are all answered.
 pub(crate) fn finish(node: &mut Node, now: Now, Answered { caller, waiting, answers }: Answered) {
     let clocks = (node.replica.wall_clock.shown_ms(now.mono), node.strong.hooks.clock);
-    let Node { clients, monitoring, capacity, .. } = node;
+    let Node { clients, monitoring, capacity, setup, .. } = node;
     clients.table.end_wait(now, caller, &mut monitoring.stats);
     let (work, db, since) = match &waiting {
         Waiting::Writes => {
@@ -125,7 +125,7 @@ pub(crate) fn finish(node: &mut Node, now: Now, Answered { caller, waiting, answ
             (command.map_or(Work::Transaction(requests), alone), *db, *since)
         }
     };
-    let usage = capacity.usage_view(now.mono, &monitoring.observer.settings);
+    let usage = capacity.usage_view(now.mono, &setup.settings);
     let records =
         &mut Answers { answers: answers.iter(), traffic: &mut monitoring.stats.traffic, usage };
     let mut counts = None;
@@ -141,7 +141,7 @@ pub(crate) fn finish(node: &mut Node, now: Now, Answered { caller, waiting, answ
 #[inline]
 fn is_small(node: &Node, work: Work<'_>) -> bool {
     let Work::Command(called, args) = work else { return false };
-    let values_max = values_size_max(&node.request_limits()) / VALUE_SIZE_MAX;
+    let values_max = values_size_max(&node.setup.request_limits()) / VALUE_SIZE_MAX;
     let is_short = args.len() <= OPS_PER_SLICE && args.size() <= SLICE_SIZE;
     if is_short {
         args.len() <= values_max.max(2) || called.name != "mget"
@@ -152,7 +152,8 @@ fn is_small(node: &Node, work: Work<'_>) -> bool {
 
 fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Done {
     let (now, db) = (call.now, call.connection().db());
-    let Node { replica, group_commit, monitoring, clients, strong, capacity, .. } = &mut *call.node;
+    let Node { replica, group_commit, monitoring, clients, strong, capacity, setup, .. } =
+        &mut *call.node;
     if let Work::Command(called, args) = work
         && called.is_split()
     {
@@ -161,7 +162,7 @@ fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> 
     }
     let clocks = (replica.wall_clock.shown_ms(now.mono), strong.hooks.clock);
     let traffic = &mut monitoring.stats.traffic;
-    let usage = capacity.usage_view(now.mono, &monitoring.observer.settings);
+    let usage = capacity.usage_view(now.mono, &setup.settings);
     let records = &mut OnReplica {
         now,
         db,
@@ -251,7 +252,7 @@ fn count_deferred(call: &mut Call<'_>, absence: Option<Absence>) {
 /// Fails if the answers to these operations are expected to be too large for one reply. A read returns
 /// what an earlier operation has written to its key.
 fn check_reply_size(node: &Node, db: Db, ops: &[KeptOp]) -> Result<(), String> {
-    let size_max = values_size_max(&node.request_limits());
+    let size_max = values_size_max(&node.setup.request_limits());
     if ops.len() <= (size_max / VALUE_SIZE_MAX).max(1) {
         return Ok(());
     }
@@ -264,7 +265,7 @@ fn check_reply_size(node: &Node, db: Db, ops: &[KeptOp]) -> Result<(), String> {
             size += written.get(op.key).copied().unwrap_or_else(|| expected_size(node, db, &op));
         }
     }
-    check_values_size(&node.request_limits(), size)
+    check_values_size(&node.setup.request_limits(), size)
 }
 
 /// Returns the expected size of the answer, going by this node's replica.
