@@ -1,7 +1,8 @@
 //! Reads records without knowing their keys: at random, or a page of a slot at a time, while its table may change
 //! between pages.
 
-use super::{Database, Store, cursor::PageCursor};
+use super::{Database, Store};
+use crate::cursor::PageCursor;
 use base::{
     record::{Db, Encoded, Record},
     slot::Slot,

@@ -5,7 +5,8 @@
 //! stay. Once it has been expired for long enough, the record is *dead*, like a deleted key. From then on it counts as
 //! a tombstone, so it is looked at again only when it may be removed.
 
-use super::{PageCursor, Store};
+use super::Store;
+use crate::cursor::PageCursor;
 use base::{
     record::{Db, Record, Version},
     slot::Slot,

@@ -7,6 +7,7 @@ use proptest::prelude::{Just, Strategy, any, prop_assert_eq, prop_oneof, proptes
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::*;
+use crate::PageCursor;
 use base::record::NodeId;
 
 const SLOTS: u32 = 4;
