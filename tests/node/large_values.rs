@@ -1,6 +1,7 @@
 //! Values that checkpoints, snapshots and slot moves take in pieces. The limits are lowered, so that these are small.
 
 use base::limits::Limits;
+use data::store::strong::Feature;
 
 use crate::stage::Stage;
 
@@ -37,7 +38,7 @@ fn digest(stage: &Stage, node: usize) -> impl PartialEq + std::fmt::Debug + use<
 
 /// Whether the node has loaded an image with pieces since its start.
 fn has_loaded_pieces(stage: &Stage, node: usize) -> bool {
-    stage.cluster.node(node).expect("it is up").tables().has_had_large_values()
+    stage.cluster.node(node).expect("it is up").tables().features.has(Feature::LargeValues)
 }
 
 #[test]

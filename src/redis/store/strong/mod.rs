@@ -14,6 +14,7 @@
 //! | `quiet` | the edits of streams that WATCH must not see |
 //! | `estimates` | the latest results of PFCOUNT |
 //! | `expiry` | where in the tables keys are about to expire |
+//! | `features` | the kinds of data that the tables have held |
 //! | `following` | the source that the shard follows, and its positions |
 //! | `libraries` | the libraries of FUNCTION LOAD, and the definitions of search indexes |
 //! | `indexes` | this node's contents of those indexes |
@@ -32,6 +33,7 @@ mod database;
 mod deletions;
 mod estimates;
 mod expiry;
+mod features;
 mod following;
 mod in_flight;
 mod indexes;
@@ -55,6 +57,7 @@ pub use collection::{
     stored_size,
 };
 pub use database::{Counts, Found};
+pub use features::{Feature, Features};
 pub use following::{
     FENCE_STREAM, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STAGED_STREAM,
     STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,

@@ -14,7 +14,7 @@ use base::{
     time::{Instant, Now},
 };
 use cluster::Startup;
-use data::store::strong::Standing;
+use data::store::strong::{Feature, Standing};
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss, Seq};
 use raft::DataLoss;
 
@@ -321,17 +321,17 @@ impl Node {
 
     /// Raises the format of the data directory if needed, before it gets data that earlier releases can't read.
     fn supersede(&mut self) {
-        let tables = &self.tables;
-        let has_pieces = self.strong.has_logged_pieces() || tables.has_had_large_values();
-        let has_users = tables.has_had_users() || self.clients.accounts.logged.stamp() > 0;
-        let needs_format_8 = tables.has_had_deadlines()
-            || tables.has_had_libraries()
-            || tables.has_followed()
-            || tables.has_copied_strings()
+        let has = |feature| self.tables.features.has(feature);
+        let has_pieces = self.strong.has_logged_pieces() || has(Feature::LargeValues);
+        let has_users = has(Feature::Users) || self.clients.accounts.logged.stamp() > 0;
+        let needs_format_8 = has(Feature::Deadlines)
+            || has(Feature::Libraries)
+            || has(Feature::Following)
+            || has(Feature::CopiedStrings)
             || self.strong.raft().has_stored_lease();
-        let format = Some(match (tables.has_had_shard_state(), tables.has_had_collections()) {
-            (has_shards, _) if tables.has_had_modules() => Format::Modules { has_shards },
-            (has_shards, _) if tables.has_had_staging() => Format::Staging { has_shards },
+        let format = Some(match (has(Feature::ShardState), has(Feature::Collections)) {
+            (has_shards, _) if has(Feature::Modules) => Format::Modules { has_shards },
+            (has_shards, _) if has(Feature::Staging) => Format::Staging { has_shards },
             (has_shards, _) if has_users => Format::Users { has_shards },
             (has_shards, _) if needs_format_8 => Format::FieldExpiryOrLibraries { has_shards },
             (has_shards, _) if has_pieces => Format::Pieces { has_shards },

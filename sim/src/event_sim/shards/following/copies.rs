@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::record::Version;
-use data::store::strong::Tables;
+use data::store::strong::{Feature, Tables};
 use node::Node;
 use raft::{Index, Position};
 
@@ -184,8 +184,11 @@ pub(super) fn stale_node(world: &World<'_>, side: Side) -> Option<usize> {
         .nodes_of(side)
         .filter(|id| world.case.is_of_target(*id) || has_slots(world, *id));
     let tables = |id| Some(world.node(id)?.tables());
-    let is_cut_over =
-        |it: &Tables| it.has_followed() && !it.following().is_on() && it.following().epoch() == 0;
+    let is_cut_over = |it: &Tables| {
+        it.features.has(Feature::Following)
+            && !it.following().is_on()
+            && it.following().epoch() == 0
+    };
     if nodes.clone().filter_map(tables).any(is_cut_over) {
         return None;
     }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     command::Spec,
-    store::strong::Tables,
+    store::strong::{Feature, Tables},
     tx::{Listing, Options, Replies, Requests, Stop, Tx},
 };
 use base::{
@@ -96,7 +96,10 @@ fn a_large_string_is_not_logged_again_when_it_is_renamed_or_copied() {
         assert!(follower.apply_all(&changes, |_, _| {}));
         assert_eq!(follower.digest(), host.tables.digest());
     }
-    assert_eq!((follower.has_copied_strings(), follower.keys_and_bytes().0), (true, 1));
+    assert_eq!(
+        (follower.features.has(Feature::CopiedStrings), follower.keys_and_bytes().0),
+        (true, 1)
+    );
 }
 
 #[test]

@@ -16,6 +16,7 @@ use crate::{
         database::{Counts, Database, EXPIRED_COST, Found},
         deletions::Deletions,
         estimates::Estimates,
+        features::Feature,
         following::Following,
         large::LargeChange,
         libraries::{Libraries, Library},
@@ -53,7 +54,7 @@ impl Tables {
                 return false;
             };
             let hashed = self.prefetch(some.iter().filter_map(Change::key));
-            if self.has_had_collections {
+            if self.features.has(Feature::Collections) {
                 self.prefetch_edits(&some, &hashed);
             }
             let mut hashed = hashed.iter().copied();
@@ -141,9 +142,9 @@ impl Tables {
         record: &Record<'_>,
     ) -> &[u8] {
         if record.is_collection {
-            self.has_had_collections = true;
-            self.has_had_deadlines |= has_deadline(record);
-            self.has_had_modules |= is_of_module(record);
+            self.features.add(Feature::Collections);
+            self.features.add_if(Feature::Deadlines, has_deadline(record));
+            self.features.add_if(Feature::Modules, is_of_module(record));
         }
         self.save(db, key, found, record.encoded_size());
         self.count_in((db, key), record.version, stored_size(record));
@@ -337,7 +338,7 @@ impl Tables {
         version: Version,
         (other, source, copied): (StrongDb, Key<'_>, Copied),
     ) {
-        self.has_copied_strings = true;
+        self.features.add(Feature::CopiedStrings);
         let Some((found, current)) = self.find_record(other, source) else {
             return self.delete(db, key, version);
         };
@@ -403,7 +404,7 @@ impl Tables {
             .and_then(|current| current.value)
             .map_or(0, <[u8]>::len)
             .max(offset + bytes.len());
-        self.has_had_large_values |= size > VALUE_SIZE_MAX;
+        self.features.add_if(Feature::LargeValues, size > VALUE_SIZE_MAX);
         let part = Record {
             db: Db::STRONG,
             key: key.bytes,
@@ -475,7 +476,8 @@ impl Tables {
         if self.keeps_undo {
             self.undo.keep_shard_state(old);
         }
-        (self.version, self.has_had_shard_state) = (self.version.max(version), true);
+        self.features.add(Feature::ShardState);
+        self.version = self.version.max(version);
     }
 
     #[cold]
@@ -486,10 +488,11 @@ impl Tables {
         }
         (self.libraries.stamp, self.libraries.changed) = (stamp, version);
         if Library::index_name(name).is_some() {
-            self.has_had_modules = true;
+            self.features.add(Feature::Modules);
             self.indexes.on_definitions_changed();
         }
-        (self.version, self.has_had_libraries) = (self.version.max(version), true);
+        self.features.add(Feature::Libraries);
+        self.version = self.version.max(version);
     }
 
     #[cold]
@@ -498,8 +501,9 @@ impl Tables {
         if self.keeps_undo {
             self.undo.record_following(stream, &old);
         }
-        self.has_had_staging |= Following::is_field(stream);
-        (self.version, self.has_followed) = (self.version.max(version), true);
+        self.features.add_if(Feature::Staging, Following::is_field(stream));
+        self.features.add(Feature::Following);
+        self.version = self.version.max(version);
     }
 
     #[cold]
@@ -508,7 +512,8 @@ impl Tables {
             self.undo.record_user(self.users.change_for(name));
         }
         self.users.apply(change);
-        (self.version, self.has_had_users) = (self.version.max(version), true);
+        self.features.add(Feature::Users);
+        self.version = self.version.max(version);
     }
 
     fn swap(&mut self, both: [StrongDb; 2], version: Version) {

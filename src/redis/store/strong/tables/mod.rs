@@ -12,6 +12,7 @@ use super::{
     database::{Counts, Database, Found},
     deletions::Deletions,
     estimates::Estimates,
+    features::Features,
     following::Following,
     indexes::{IndexLimits, Indexes},
     large::PendingLargeChanges,
@@ -68,24 +69,16 @@ pub struct Tables {
     scratch: Tree,
     /// Number of changes that were skipped because they did not match their collection.
     skipped: u64,
-    has_had_collections: bool,
-    has_had_deadlines: bool,
-    has_had_modules: bool,
-    has_had_large_values: bool,
-    has_copied_strings: bool,
+    /// The kinds of data that these tables have held since they were created.
+    pub features: Features,
     /// The shard state. `None` until a shard is added to the cluster.
     shard_state: Option<VersionedShardState>,
-    has_had_shard_state: bool,
     libraries: Libraries,
-    has_had_libraries: bool,
     indexes: Indexes,
     /// The cursors of FT.AGGREGATE, which are local to this node.
     pub cursors: Cursors,
     following: Following,
-    has_followed: bool,
-    has_had_staging: bool,
     users: LoggedUsers,
-    has_had_users: bool,
     slots: u32,
     /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
     seed: u64,
@@ -150,22 +143,13 @@ impl Tables {
             garbage,
             scratch: Tree::default(),
             skipped: 0,
-            has_had_collections: false,
-            has_had_deadlines: false,
-            has_had_modules: false,
-            has_had_large_values: false,
-            has_copied_strings: false,
+            features: Features::default(),
             shard_state: None,
-            has_had_shard_state: false,
             libraries: Libraries::default(),
-            has_had_libraries: false,
             indexes: Indexes::default(),
             cursors: Cursors::default(),
             following: Following::default(),
-            has_followed: false,
-            has_had_staging: false,
             users: LoggedUsers::default(),
-            has_had_users: false,
             slots,
             seed,
         }
@@ -249,23 +233,6 @@ impl Tables {
         }
     }
 
-    /// Whether a splice has made a string longer than `VALUE_SIZE_MAX` since these tables were created, or
-    /// [`Tables::note_large_value`] was called. A put of such a string is not detected here, to keep puts cheap.
-    #[must_use]
-    pub const fn has_had_large_values(&self) -> bool {
-        self.has_had_large_values
-    }
-
-    pub const fn note_large_value(&mut self) {
-        self.has_had_large_values = true;
-    }
-
-    /// Whether a [`Change::Copy`] has copied or moved a string since these tables were created.
-    #[must_use]
-    pub const fn has_copied_strings(&self) -> bool {
-        self.has_copied_strings
-    }
-
     /// Returns the count of the HyperLogLog that a key has at this version, if it is cached.
     pub fn cached_count(&self, key: Key<'_>, version: Version) -> Option<i64> {
         self.estimates.get(key, version)
@@ -273,12 +240,6 @@ impl Tables {
 
     pub fn cache_count(&mut self, key: Key<'_>, version: Version, count: i64) {
         self.estimates.insert(key, version, count);
-    }
-
-    /// Whether any key has held a collection since these tables were created.
-    #[must_use]
-    pub const fn has_had_collections(&self) -> bool {
-        self.has_had_collections
     }
 
     #[must_use]
@@ -314,12 +275,6 @@ impl Tables {
         self.indexes.set_limits(limits, self.memory() - self.indexes.memory());
     }
 
-    /// Whether a library has been stored or deleted since these tables were created.
-    #[must_use]
-    pub const fn has_had_libraries(&self) -> bool {
-        self.has_had_libraries
-    }
-
     #[inline]
     #[must_use]
     pub const fn following(&self) -> &Following {
@@ -332,12 +287,6 @@ impl Tables {
         &self.users
     }
 
-    /// Whether a user has been stored since these tables were created.
-    #[must_use]
-    pub const fn has_had_users(&self) -> bool {
-        self.has_had_users
-    }
-
     /// Returns the users that this shard goes by, if they have changed after `stamp`.
     #[inline]
     pub fn users_after(&self, stamp: u64) -> Option<&Catalog> {
@@ -345,30 +294,6 @@ impl Tables {
             Some(own) => Some(&*own.assignment.catalog).filter(|it| it.users_stamp() > stamp),
             None => Some(&*self.users.catalog).filter(|it| it.number > stamp),
         }
-    }
-
-    /// Whether the following state has changed since these tables were created.
-    #[must_use]
-    pub const fn has_followed(&self) -> bool {
-        self.has_followed
-    }
-
-    /// Whether the following state has had staging databases, a mark or a time since these tables were created.
-    #[must_use]
-    pub const fn has_had_staging(&self) -> bool {
-        self.has_had_staging
-    }
-
-    /// Whether there has been a key of a module's type, or a search index, since these tables were created.
-    #[must_use]
-    pub const fn has_had_modules(&self) -> bool {
-        self.has_had_modules
-    }
-
-    /// Whether any hash has had an expiring field since these tables were created.
-    #[must_use]
-    pub const fn has_had_deadlines(&self) -> bool {
-        self.has_had_deadlines
     }
 
     /// Returns the shard state: what this shard knows about shards.
@@ -390,11 +315,6 @@ impl Tables {
     #[must_use]
     pub fn sharded(&self) -> Option<&ShardState> {
         self.shard_state().filter(|shard_state| shard_state.is_sharded())
-    }
-
-    #[must_use]
-    pub const fn has_had_shard_state(&self) -> bool {
-        self.has_had_shard_state
     }
 
     /// Returns the version of the last flush or swap of any database.
