@@ -180,8 +180,8 @@ impl MemoryLog {
                 Ok::<_, Infallible>(())
             };
             let Ok(mut image) = BackupWriter::begin(version, &mut write);
-            for (db, record) in tables.records() {
-                tables.unfold(db, record, |change| {
+            for (db, record) in tables.keys.records() {
+                tables.keys.unfold(db, record, |change| {
                     let Ok(()) = image.push(change, &mut write);
                 });
             }

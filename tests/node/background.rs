@@ -86,7 +86,7 @@ fn snapshot_ms(request: &str) -> u64 {
         three.cluster.send(client, format!("{request}\r\n").as_bytes());
         three.heard(client, 1);
         let keys =
-            three.cluster.node(three.nodes[2]).expect("it is up").tables().keys_and_bytes().0;
+            three.cluster.node(three.nodes[2]).expect("it is up").tables().keys.totals().keys;
         if keys >= 200 {
             return loading_ms;
         }

@@ -154,7 +154,7 @@ fn long_scripts_take_turns() {
         while cluster.deliver() {}
         let tables = cluster.node(leader).expect("it runs").tables();
         assert_eq!(
-            tables.get(StrongDb::FIRST, b"n").and_then(|record| record.value),
+            tables.keys.get(StrongDb::FIRST, b"n").and_then(|record| record.value),
             Some(&b"1"[..])
         );
         cluster.send(modest, request.as_bytes());

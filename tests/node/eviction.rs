@@ -59,7 +59,7 @@ impl Cache {
         assert!(self.cluster.advance_until(Millis(60_000), Cluster::agrees));
         let databases = self.cluster.node(0).expect("it is up").databases();
         assert!(databases.memory().0 <= LIMIT + LIMIT / 16, "{:?}", databases.memory());
-        let strong = databases.strong.records().map(|(_, record)| record);
+        let strong = databases.strong.keys.records().map(|(_, record)| record);
         let values =
             databases.store.records(self.db).chain(strong).filter(|record| record.value.is_some());
         values.filter(|record| record.key.starts_with(prefix.as_bytes())).count()

@@ -23,7 +23,7 @@ pub(crate) fn apply(slot: u32, expected: usize, commands: &str) -> String {
 }
 
 fn keys_at(stage: &Stage, node: usize) -> u64 {
-    stage.cluster.node(node).expect("it is up").tables().keys_and_bytes().0
+    stage.cluster.node(node).expect("it is up").tables().keys.totals().keys
 }
 
 #[test]

@@ -168,7 +168,7 @@ fn users_beyond_a_megabyte_reach_an_empty_member_and_outlast_a_restart() {
     for node in three.nodes {
         let node = three.cluster.node(node).expect("it is up");
         assert_eq!(
-            (node.users().len(), node.tables().users().catalog.created_after(0).count()),
+            (node.users().len(), node.tables().metadata.users().catalog.created_after(0).count()),
             (41, 40)
         );
     }

@@ -65,7 +65,7 @@ fn hurry_until(stage: &mut Stage, is_done: impl Fn(&Stage) -> bool) {
 }
 
 fn keys(stage: &Stage, node: usize) -> usize {
-    stage.cluster.node(node).map_or(0, |node| node.tables().keys_and_bytes().0 as usize)
+    stage.cluster.node(node).map_or(0, |node| node.tables().keys.totals().keys as usize)
 }
 
 #[test]

@@ -393,7 +393,7 @@ fn a_flush_that_meets_the_beginning_of_a_move_is_carried_out() {
         assert_eq!(stage.heard(client), "+OK");
         stage.send(0, if is_back { "SHARDS REMOVE 1" } else { "SHARDS ADD localhost:9001" });
         let has_logged = |it: &Stage| {
-            let logged = it.cluster.node(0).and_then(|node| node.tables().shard_state());
+            let logged = it.cluster.node(0).and_then(|node| node.tables().metadata.shard_state());
             logged.is_some_and(|own| own.holding.levels.moving.is_some())
         };
         assert!(stage.run_until(2000, has_logged));

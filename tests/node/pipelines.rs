@@ -95,7 +95,7 @@ fn a_stream_read_without_block_does_not_wait_for_the_commit_of_the_one_before() 
     stage.send_more(client, &format!("{read};{read};SET after 1"));
     stage.run(20);
     let tables = stage.cluster.node(leader).expect("it is up").tables();
-    assert!(tables.get(StrongDb::FIRST, b"after").is_some());
+    assert!(tables.keys.get(StrongDb::FIRST, b"after").is_some());
     stage.cluster.heal();
     assert_eq!(stage.heard(client), "s 1-0 f v s 2-0 f v +OK");
 }

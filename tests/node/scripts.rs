@@ -242,7 +242,7 @@ impl Script {
 
 fn records(node: &Node, db: Db) -> impl Iterator<Item = Record<'_>> {
     let strong =
-        node.tables().records().filter(move |(of, _)| db == Db::STRONG && of.number() == 0);
+        node.tables().keys.records().filter(move |(of, _)| db == Db::STRONG && of.number() == 0);
     node.store().records(db).chain(strong.map(|(_, record)| record))
 }
 

@@ -28,7 +28,7 @@ impl Stage {
 
     /// The names of the libraries in a node's tables.
     fn libraries(&self, node: usize) -> String {
-        let all = self.cluster.node(node).expect("it is up").tables().libraries();
+        let all = self.cluster.node(node).expect("it is up").tables().metadata.libraries();
         Vec::from_iter(all.iter().map(|library| String::from_utf8_lossy(&library.name))).join(" ")
     }
 }
@@ -120,12 +120,13 @@ pub(crate) fn a_cluster_that_joins_has_the_libraries_in_place_of_its_own_before_
     let mut leaders = [0, 1].map(|shard| stage.leader(shard));
     leaders.iter().for_each(|node| assert_eq!(stage.ask(*node, &load("", "own", 1)), "own"));
     // Each cluster has its own range of stamps. The one with the higher range joins the other.
-    leaders.sort_by_key(|node| stage.cluster.node(*node).unwrap().tables().libraries().stamp);
+    leaders
+        .sort_by_key(|node| stage.cluster.node(*node).unwrap().tables().metadata.libraries().stamp);
     let [first, second] = leaders;
     assert_eq!(stage.ask(first, &format!("FUNCTION FLUSH;{}", replace(1))), "+OK f");
     stage.send(first, &format!("SHARDS ADD localhost:{}", 9000 + second));
     let is_given_slots = |stage: &Stage| {
-        let logged = stage.cluster.node(first).and_then(|it| it.tables().shard_state());
+        let logged = stage.cluster.node(first).and_then(|it| it.tables().metadata.shard_state());
         logged.is_some_and(|logged| logged.assignment.has_several())
     };
     assert!(stage.run_until(2000, is_given_slots));

@@ -87,7 +87,7 @@ pub(crate) fn a_message_of_another_shard_that_follows_the_read_is_not_missed() {
     let requests = format!("MULTI\r\nINCR {key}\r\nSUBSCRIBE {channel}\r\nEXEC\r\n");
     shards.0.send(client, requests.as_bytes());
     let has_run = |shards: &Shards| {
-        shards.0.node(leader).is_some_and(|at| at.tables().keys_and_bytes().0 > 0)
+        shards.0.node(leader).is_some_and(|at| at.tables().keys.totals().keys > 0)
     };
     step_until(&mut shards, has_run);
     shards.0.stall(leader, node);

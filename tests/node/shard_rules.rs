@@ -409,7 +409,7 @@ fn scanned_after(mut stage: Stage, node: usize, refill: impl Fn(&mut Stage)) -> 
     stage.ask(0, &(0..100).fold("MSET".to_owned(), |words, at| format!("{words} K2-{at} v")));
     let first = stage.ask(node, "SCAN 0 COUNT 50");
     let layout = |stage: &Stage| {
-        stage.cluster.node(node).expect("it is up").tables().slot(StrongDb::FIRST, 2).1
+        stage.cluster.node(node).expect("it is up").tables().keys.slot(StrongDb::FIRST, 2).1
     };
     let before = layout(&stage);
     refill(&mut stage);

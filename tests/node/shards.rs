@@ -99,7 +99,7 @@ impl Shards {
     }
 
     fn keys_at(&self, node: usize) -> u64 {
-        self.0.node(node).expect("it is up").tables().keys_and_bytes().0
+        self.0.node(node).expect("it is up").tables().keys.totals().keys
     }
 }
 

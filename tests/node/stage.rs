@@ -97,7 +97,7 @@ impl Stage {
     pub(crate) fn until_copied(&mut self, node: usize, slot: u32) {
         let has_key = |stage: &Self| {
             let mut records =
-                stage.cluster.node(node).into_iter().flat_map(|at| at.tables().records());
+                stage.cluster.node(node).into_iter().flat_map(|at| at.tables().keys.records());
             records.any(|(_, record)| Slot::of(record.key, SLOTS).0 == slot)
         };
         assert!(self.run_until(2000, has_key));

@@ -38,12 +38,12 @@ fn received(stage: &mut Stage, client: usize) -> String {
 }
 
 fn staged(stage: &Stage) -> [u64; 3] {
-    [0, 1, 2].map(|node| stage.cluster.node(node).expect("it is up").tables().staged_keys())
+    [0, 1, 2].map(|node| stage.cluster.node(node).expect("it is up").tables().keys.staged_keys())
 }
 
 fn synced_ms(stage: &mut Stage, node: usize) -> Option<u64> {
     stage.run(200);
-    stage.cluster.node(node).expect("it is up").tables().following().synced_ms()
+    stage.cluster.node(node).expect("it is up").tables().metadata.following().synced_ms()
 }
 
 #[test]

@@ -17,7 +17,7 @@ pub(super) fn image(node: &Node) -> Vec<Vec<u8>> {
         all.extend(records);
     }
     all.push(databases.strong.version().to_bits().to_be_bytes().to_vec());
-    all.extend(databases.strong.records().map(|(db, record)| {
+    all.extend(databases.strong.keys.records().map(|(db, record)| {
         let mut bytes = vec![db.number()];
         record.encode(&mut bytes);
         bytes

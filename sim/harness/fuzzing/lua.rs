@@ -95,7 +95,7 @@ fn library(engine: &mut Engine, text: &[u8]) {
         let changes = carry_out(&load, (&mut tables, engine), &mut replies);
         assert_eq!(changes.is_empty(), replies.bytes(0, 1).starts_with(b"-"));
         assert!(copy.apply_all(&changes, |_, _| {}));
-        assert_eq!(copy.libraries().encode(), tables.libraries().encode());
+        assert_eq!(copy.metadata.libraries().encode(), tables.metadata.libraries().encode());
         let call = requests_of(&[b"FCALL", b"f", b"1", b"k", b"1"]);
         carry_out(&call, (&mut tables, engine), &mut replies);
         assert!(replies.bytes(1, 2).ends_with(b"\r\n"));
@@ -139,7 +139,7 @@ pub fn eval_by(
     let requests = requests_of(&[&[b"EVAL", text, b"1", b"k"][..], arguments].concat());
     let mut replies = Replies::default();
     let (tables, changes, rng) = (&mut Tables::new(1, 0), &mut Vec::new(), &mut Rng::new(0));
-    tables.keep_undo(true);
+    tables.old_values.keeps_undo = true;
     let options = Options { clock, ..Options::new(Mode::Leader { floor: Version::NONE }, 0) };
     let tx = &mut Tx::new(tables, changes, rng, options);
     assert_eq!(requests.run(0, tx, engine, &mut replies, |_, _, _| false), Stop::Done);
@@ -153,7 +153,7 @@ pub fn carry_out(
     replies: &mut Replies,
 ) -> Vec<u8> {
     let (mut changes, mut rng, before) = (Vec::new(), Rng::new(0), replies.len());
-    tables.keep_undo(true);
+    tables.old_values.keeps_undo = true;
     while replies.len() - before < requests.len() {
         let options = Options::new(Mode::Leader { floor: Version::NONE }, 0);
         let mut tx = Tx::new(tables, &mut changes, &mut rng, options);

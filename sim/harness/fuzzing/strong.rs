@@ -92,13 +92,13 @@ fn changes(bytes: &[u8]) -> bool {
     Change::all(bytes).flatten().for_each(|change| change.encode(&mut again));
     assert!(Change::all(&again).eq(Change::all(bytes).filter(Option::is_some)));
     let mut tables = Tables::new(4, 1);
-    tables.keep_undo(true);
+    tables.old_values.keeps_undo = true;
     let (before, digest) = (tables.savepoint(), tables.digest());
     let is_read = tables.apply_all(bytes, |_, _| {});
     tables.check();
     tables.undo_to(before);
     tables.check();
-    assert_eq!((tables.digest(), tables.records().count()), (digest, 0));
+    assert_eq!((tables.digest(), tables.keys.records().count()), (digest, 0));
     is_read
 }
 
@@ -111,7 +111,7 @@ fn parts(bytes: &[u8]) -> bool {
         disk.work(&mut node, now);
     }
     node.tables().check();
-    node.tables().records().next().is_some()
+    node.tables().keys.records().next().is_some()
 }
 
 /// Injects messages into a cluster that is in its first term, while a follower has a write in progress.

@@ -128,7 +128,7 @@ impl World<'_> {
                 let has_key = |tag: &usize| {
                     let key = first_key(*tag);
                     self.node(id).is_some_and(|node| {
-                        node.tables().get(StrongDb::FIRST, key.as_bytes()).is_some()
+                        node.tables().keys.get(StrongDb::FIRST, key.as_bytes()).is_some()
                     })
                 };
                 if let Some(tag) = (0..requests.len()).find(has_key) {
@@ -211,8 +211,9 @@ impl World<'_> {
         let &Oversized { resource, room, .. } = oversized;
         let members = self.case.cluster_of(id).filter_map(|member| self.node(member));
         let used = members.map(|node| size_in(resource, node)).max().unwrap_or(0);
-        let is_standby =
-            self.node(id).is_some_and(|it| it.tables().following().standby_source().is_some());
+        let is_standby = self
+            .node(id)
+            .is_some_and(|it| it.tables().metadata.following().standby_source().is_some());
         let sources = if is_standby {
             self.case.nodes_of(self.case.side_of(id).other()).len() / self.case.cluster_size()
         } else {

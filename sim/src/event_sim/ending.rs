@@ -571,7 +571,7 @@ impl World<'_> {
     /// Returns a member and the key of one of its hashes that has expiring or expired fields, if there is one.
     fn expiring_hash(&self) -> Option<(usize, String)> {
         self.members().find_map(|(id, node)| {
-            let (_, record) = node.tables().records().find(|(_, it)| has_deadline(it))?;
+            let (_, record) = node.tables().keys.records().find(|(_, it)| has_deadline(it))?;
             Some((id, String::from_utf8_lossy(record.key).into_owned()))
         })
     }

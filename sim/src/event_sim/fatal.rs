@@ -30,7 +30,7 @@ thread_local! {
 }
 
 fn has_key(node: &Node) -> bool {
-    node.tables().get(StrongDb::FIRST, FATAL_KEY.as_bytes()).is_some()
+    node.tables().keys.get(StrongDb::FIRST, FATAL_KEY.as_bytes()).is_some()
 }
 
 impl World<'_> {

@@ -62,7 +62,7 @@ pub(super) fn end_race(node: &mut Node, key: &str) -> Result<bool, Failure> {
     let Race { is_killed, readings, .. } = RACE.take();
     node.set_clock(None);
     node.set_running(None);
-    let problem = if node.tables().get(StrongDb::FIRST, key.as_bytes()).is_some() {
+    let problem = if node.tables().keys.get(StrongDb::FIRST, key.as_bytes()).is_some() {
         "has left its write behind"
     } else if is_killed && readings > READINGS {
         "ran on after SCRIPT KILL"

@@ -174,7 +174,7 @@ impl World<'_> {
     /// Checks the users of a node after its turn, if they are the newest committed ones.
     pub(super) fn check_acl_file(&mut self, id: usize) -> Result<(), Failure> {
         let Some(node) = &self.hosts[id].node else { return Ok(()) };
-        let users = &node.tables().users().catalog;
+        let users = &node.tables().metadata.users().catalog;
         if self.case.config.acl_file_changes_ms.is_empty()
             || self.disaster_loss.last_start_us().is_some()
             || self.acl_files.is_rolled_back

@@ -170,7 +170,7 @@ impl Observed {
 /// log maintains, not from a table left by a release before Raft.
 pub fn records(databases: Databases<'_>, db: Db) -> impl Iterator<Item = Record<'_>> {
     let first = |(db, record)| (db == StrongDb::FIRST).then_some(record);
-    let strong = (db == Db::STRONG).then(|| databases.strong.records().filter_map(first));
+    let strong = (db == Db::STRONG).then(|| databases.strong.keys.records().filter_map(first));
     strong
         .into_iter()
         .flatten()

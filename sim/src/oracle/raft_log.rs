@@ -106,7 +106,7 @@ impl RaftLog {
                 "the tables of n{id} are not those of other members after {applied}"
             )));
         }
-        let lift = tables.shard_state().map_or(0, |shard_state| shard_state.lift);
+        let lift = tables.metadata.shard_state().map_or(0, |shard_state| shard_state.lift);
         let is_new =
             before.is_none_or(|(_, version, led)| (version, led) != (tables.version(), leads));
         if is_new && tables.version() != Version::NONE {
@@ -138,11 +138,12 @@ impl RaftLog {
     /// from the changes of a replay have the version of the last key in the snapshot, and neither of the others.
     pub fn digest_of_keys(&self, digest: u128, tables: &Tables) -> u128 {
         if self.may_follow {
-            let keys = tables.records().map(|(db, record)| digest_of_key(tables, db, record));
+            let keys = tables.keys.records().map(|(db, record)| digest_of_key(tables, db, record));
             return keys.fold(0, u128::wrapping_add);
         }
-        let digest = digest.wrapping_sub(tables.users().digest());
-        let shard_state = tables.shard_state().map_or(0, |state| xxh3_128(&state.encode()));
+        let digest = digest.wrapping_sub(tables.metadata.users().digest());
+        let shard_state =
+            tables.metadata.shard_state().map_or(0, |state| xxh3_128(&state.encode()));
         digest.wrapping_sub(tables.version().to_bits()).wrapping_sub(shard_state)
     }
 
@@ -212,7 +213,7 @@ pub fn digest_of_key(tables: &Tables, db: StrongDb, record: Record<'_>) -> u128 
         record.key,
         record.expires_at_ms.unwrap_or(0) << 8 | u64::from(db.number()),
     );
-    match tables.whole(db, record).collection {
+    match tables.keys.whole(db, record).collection {
         Some(collection) => {
             collection.elements.iter().fold(seed, |seed, it| xxh3_64_with_seed(it, seed)).into()
         }

@@ -68,7 +68,7 @@ impl Writes {
 }
 
 pub fn strings_of(node: &Node) -> StringKeys {
-    let strings = node.tables().records().filter_map(|(db, record)| {
+    let strings = node.tables().keys.records().filter_map(|(db, record)| {
         string_of(db, &record).map(|(key, value)| (key, (value, record.expires_at_ms)))
     });
     strings.collect()

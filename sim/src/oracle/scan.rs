@@ -94,7 +94,7 @@ impl Watches {
     pub fn sample_leader(&mut self, databases: Databases<'_>) {
         let strong = self.open.iter_mut().filter(|watch| watch.db == Db::STRONG);
         for (key, (version, written)) in strong.flat_map(|watch| &mut watch.held) {
-            let record = databases.strong.get(StrongDb::FIRST, key);
+            let record = databases.strong.keys.get(StrongDb::FIRST, key);
             *written |= record.is_none_or(|record| record.version != *version);
         }
     }
@@ -141,7 +141,7 @@ impl Watch {
         self.digest = fingerprint(databases, self.db);
         self.held.retain(|key, (version, written)| {
             let record = match self.db {
-                Db::STRONG => databases.strong.get(StrongDb::FIRST, key),
+                Db::STRONG => databases.strong.keys.get(StrongDb::FIRST, key),
                 db => databases.store.get(db, key),
             };
             let Some(record) = record.filter(is_lasting) else { return false };
@@ -163,7 +163,7 @@ fn records(databases: Databases<'_>, db: Db) -> Vec<Record<'_>> {
     if db != Db::STRONG {
         return databases.store.records(db).collect();
     }
-    let first = databases.strong.records().filter(|(db, _)| *db == StrongDb::FIRST);
+    let first = databases.strong.keys.records().filter(|(db, _)| *db == StrongDb::FIRST);
     first.map(|(_, record)| record).collect()
 }
 

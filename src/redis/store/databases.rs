@@ -4,7 +4,7 @@ use base::record::{Db, Record};
 
 use crate::{
     Store,
-    strong::{StrongDb, Tables},
+    strong::{StrongDb, Tables, Totals},
 };
 
 /// All strong databases are counted under [`Db::STRONG`], together with the records that a release before Raft has left
@@ -23,36 +23,37 @@ impl<'a> Databases<'a> {
 
     /// Returns the number of keys that hold a value.
     #[inline]
-    pub const fn live(self, db: Db) -> u64 {
-        self.store.live(db) + self.strong_keys_and_bytes(db).0
+    pub fn live(self, db: Db) -> u64 {
+        self.store.live(db) + self.strong_totals(db).keys
     }
 
     /// Like [`Databases::live`], without the keys of the staging databases.
     pub fn visible(self, db: Db) -> u64 {
-        self.live(db) - if db == Db::STRONG { self.strong.staged_keys() } else { 0 }
+        self.live(db) - if db == Db::STRONG { self.strong.keys.staged_keys() } else { 0 }
     }
 
     /// Whether a database has a key or a tombstone.
-    pub const fn holds(self, db: Db) -> bool {
+    pub fn holds(self, db: Db) -> bool {
         self.live(db) + self.store.tombstones(db) > 0
     }
 
     /// Whether database 0 or 1, whose writes need a majority, has any key or tombstone.
-    pub const fn has_chosen(self) -> bool {
+    pub fn has_chosen(self) -> bool {
         self.holds(Db::STRONG) || self.holds(Db::QUORUM)
     }
 
     /// Returns the number of keys whose value has an expiry time, even if that has passed.
     pub fn expiring(self, db: Db) -> u64 {
-        let strong =
-            StrongDb::all().filter(|_| db == Db::STRONG).map(|db| self.strong.counts(db).expiring);
+        let strong = StrongDb::all()
+            .filter(|_| db == Db::STRONG)
+            .map(|db| self.strong.keys.counts(db).expiring);
         self.store.expiring(db) + strong.sum::<u64>()
     }
 
     /// Bytes of all records, tombstones included, without the overhead of tables and allocator.
     #[inline]
-    pub const fn bytes(self, db: Db) -> u64 {
-        self.store.bytes(db) + self.strong_keys_and_bytes(db).1
+    pub fn bytes(self, db: Db) -> u64 {
+        self.store.bytes(db) + self.strong_totals(db).bytes
     }
 
     /// Returns the bytes of memory used by (values, tombstones) in all databases that clients can use.
@@ -65,18 +66,22 @@ impl<'a> Databases<'a> {
     /// Returns the record of a key in the database that a client has selected: `strong_db` if `db` is [`Db::STRONG`],
     /// and otherwise `db`.
     pub fn held(self, (db, strong_db): (Db, StrongDb), key: &[u8]) -> Option<Record<'a>> {
-        if db == Db::STRONG { self.strong.get(strong_db, key) } else { self.store.get(db, key) }
+        if db == Db::STRONG {
+            self.strong.keys.get(strong_db, key)
+        } else {
+            self.store.get(db, key)
+        }
     }
 
     /// Whether dead records are waiting to be freed.
     #[inline]
     pub const fn has_garbage(self) -> bool {
-        self.store.has_garbage() || self.strong.has_garbage()
+        self.store.has_garbage() || !self.strong.old_values.garbage.is_empty()
     }
 
     /// Returns the number of objects that are waiting to be freed. One object may hold many records.
     pub fn garbage_count(self) -> usize {
-        self.store.garbage_count() + self.strong.garbage_count()
+        self.store.garbage_count() + self.strong.old_values.garbage.count()
     }
 
     /// # Panics
@@ -87,7 +92,7 @@ impl<'a> Databases<'a> {
     }
 
     #[inline]
-    const fn strong_keys_and_bytes(self, db: Db) -> (u64, u64) {
-        if db.number() == Db::STRONG.number() { self.strong.keys_and_bytes() } else { (0, 0) }
+    fn strong_totals(self, db: Db) -> Totals {
+        if db == Db::STRONG { self.strong.keys.totals() } else { Totals::default() }
     }
 }

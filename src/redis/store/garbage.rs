@@ -19,7 +19,7 @@ const FREED_PART: usize = 1024;
 
 /// The memory of dead records, to be freed.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Garbage {
+pub struct Garbage {
     tables: Vec<Table>,
     chunks: DeadSlabs<Vec<u8>>,
     large: DeadSlabs<Large>,
@@ -48,7 +48,8 @@ impl Garbage {
         self.trees.add(trees);
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
         self.tables.is_empty()
             && self.chunks.0.is_empty()
             && self.large.0.is_empty()
@@ -57,12 +58,13 @@ impl Garbage {
     }
 
     /// Returns the number of tables, allocations and trees that are waiting.
-    pub(super) fn count(&self) -> usize {
+    #[must_use]
+    pub fn count(&self) -> usize {
         let slabs = self.chunks.count() + self.large.count() + self.trees.count();
         self.tables.len() + slabs + self.pruned.count()
     }
 
-    pub(super) fn free_some(&mut self) {
+    pub fn free_some(&mut self) {
         self.tables.truncate(self.tables.len().saturating_sub(part_of(self.tables.len())));
         if self.tables.is_empty() {
             self.tables = Vec::new();

@@ -55,16 +55,16 @@ impl Digests {
             return None;
         }
         let (db, first) = self.next;
-        let end = if tables.counts(db).keys == 0 { tables.slots() } else { first };
+        let end = if tables.keys.counts(db).keys == 0 { tables.keys.slots() } else { first };
         let (mut digest, mut size, mut next) = (Digest { db, first, end, sum: 0 }, 0, end);
-        while size < SIZE && next < tables.slots() {
-            let (sum, more) = tables.digest_of(db, next, SLOT_SIZE_MAX);
+        while size < SIZE && next < tables.keys.slots() {
+            let (sum, more) = tables.keys.digest_of(db, next, SLOT_SIZE_MAX);
             (next, size) = (next + 1, size + more);
             let Some(sum) = sum else { break };
             (digest.sum, digest.end) = (digest.sum.wrapping_add(sum), next);
         }
         let after = StrongDb::new(db.number() + 1).unwrap_or_default();
-        self.next = if next < tables.slots() { (db, next) } else { (after, 0) };
+        self.next = if next < tables.keys.slots() { (db, next) } else { (after, 0) };
         self.due = now + Millis(PAUSE.0 * (size / SIZE).max(1) as u64);
         Some(digest)
     }
@@ -76,9 +76,10 @@ impl Digests {
         Digest { db, first, end, sum }: Digest,
         tables: &Tables,
     ) {
-        let add =
-            |own: u128, slot| Some(own.wrapping_add(tables.digest_of(db, slot, SLOT_SIZE_MAX).0?));
-        let filled = if tables.counts(db).keys == 0 { 0 } else { tables.slots() };
+        let add = |own: u128, slot| {
+            Some(own.wrapping_add(tables.keys.digest_of(db, slot, SLOT_SIZE_MAX).0?))
+        };
+        let filled = if tables.keys.counts(db).keys == 0 { 0 } else { tables.keys.slots() };
         self.checked += 1;
         if (first..end.min(filled)).try_fold(0, add) != Some(sum) {
             self.differed += 1;
@@ -109,7 +110,7 @@ mod tests {
                 value,
                 is_collection: false,
             };
-            tables.put(StrongDb::FIRST, tables.key(key), &record);
+            tables.put(StrongDb::FIRST, tables.keys.key(key), &record);
         }
         tables
     }

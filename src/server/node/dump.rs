@@ -258,7 +258,7 @@ impl Dumps {
         let version = parts.strong.committed_version();
         let snapshot = parts.strong.begin_committed_snapshot(parts.tables);
         if planted(Mutant::DumpLacksKeys) {
-            parts.tables.narrow_snapshot(snapshot, 0..1);
+            parts.tables.old_values.snapshot(snapshot).narrow(0..1);
         }
         let options = FileOptions { created_ms: now.wall_ms, ..FileOptions::default() };
         let writer = Some(RdbWriter::new(snapshot, options, parts.tables));

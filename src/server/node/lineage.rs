@@ -46,7 +46,7 @@ pub(crate) fn problem(
 ) -> Option<String> {
     let parents = store.get(Db::USERS, KEY).and_then(|record| decode(record.value?));
     let is_related =
-        parents.is_some_and(|all| !all.contains(&own)) || strong.shard_state().is_some();
+        parents.is_some_and(|all| !all.contains(&own)) || strong.metadata.shard_state().is_some();
     (archived.formed_ms() < own.formed_ms() && !is_related).then(|| {
         format!(
             "the archive has the data of an earlier cluster, {archived}, and this cluster was not restored from it. \

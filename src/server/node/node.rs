@@ -233,7 +233,7 @@ impl Node {
             self.gc.sweeper.sweep(now, &mut self.replica, &mut self.group_commit);
         }
         self.replica.store.free_garbage();
-        self.tables.free_garbage();
+        self.tables.old_values.garbage.free_some();
         self.run_background(now);
         self.tick(now);
         self.resume_scripts(now);
@@ -568,7 +568,7 @@ impl Node {
     #[inline]
     #[must_use]
     pub fn feeder_task(&self) -> Option<FeederTask> {
-        let following = self.tables.following();
+        let following = self.tables.metadata.following();
         let work = self.standby.work(following).filter(|_| self.is_in_first_shard())?;
         let term = self.raft().leads().filter(|_| self.strong.is_serving())?.0;
         Some(FeederTask { term, epoch: following.epoch(), work })
@@ -583,16 +583,17 @@ impl Node {
     /// clients meanwhile.
     #[must_use]
     pub fn standing(&self) -> Standing {
-        let following = self.tables.following();
+        let following = self.tables.metadata.following();
         let is_about_to_copy = self.standby.is_pending(following)
             && !following.is_on()
-            && self.tables.sharded().is_none()
+            && self.tables.metadata.sharded().is_none()
             && self.databases().live(Db::STRONG) == 0;
         if is_about_to_copy { Standing::Copying } else { following.standing() }
     }
 
     pub(crate) fn standby_problems(&self, now: Now) -> [Option<(Kind, String)>; 2] {
-        let (following, own) = (self.tables.following(), self.members.name(self.members.me()));
+        let (following, own) =
+            (self.tables.metadata.following(), self.members.name(self.members.me()));
         [
             self.standby.standing_problem(following, self.standing(), own),
             self.standby.copy_problem(following, self.is_in_first_shard(), now.wall_ms),

@@ -111,7 +111,7 @@ impl World<'_> {
         messages::check_end(evidence, is_served.then_some(&last))?;
         let db = StrongDb::new(PUBSUB_DB).expect("a strong database");
         caches::check_end(evidence.history, |key| {
-            let record = leader?.1.tables().get(db, format!("c{key}").as_bytes());
+            let record = leader?.1.tables().keys.get(db, format!("c{key}").as_bytes());
             let Some(value) = record.and_then(|record| record.value) else {
                 return Some(Answer::Nil);
             };

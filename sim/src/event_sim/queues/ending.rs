@@ -42,7 +42,7 @@ impl World<'_> {
                 // A stream keeps the entries that it has delivered, so always treat it as empty.
                 let is_empty = |queue: &Queue| {
                     *queue == Queue::Stream
-                        || leader.tables().get(db, queue.key().as_bytes()).is_none()
+                        || leader.tables().keys.get(db, queue.key().as_bytes()).is_none()
                 };
                 let hungry = waits.into_iter().filter(|from| from.iter().all(is_empty));
                 let push = |from: &[Queue]| QueueOp::Push {

@@ -101,7 +101,7 @@ impl Revocations {
     /// Checks the leader of a cluster that has settled.
     pub(in crate::event_sim) fn check_end(&self, node: &Node) -> Result<(), Failure> {
         let db = StrongDb::new(DB).expect("one of 16");
-        if node.tables().get(db, FORBIDDEN.as_bytes()).is_some() {
+        if node.tables().keys.get(db, FORBIDDEN.as_bytes()).is_some() {
             return Err(wrong("a revoked user has written"));
         }
         let lines = node.users();

@@ -62,7 +62,8 @@ impl Capacity {
         let members = world.case.cluster_of(node);
         let Some(shard) = observer.shards[node / members.len()] else { return };
         let Some(leader) = world.leader_of(node).and_then(|id| world.node(id)) else { return };
-        let logged = leader.tables().shard_state().map(|own| own.holding.owners.slots_of(shard));
+        let logged =
+            leader.tables().metadata.shard_state().map(|own| own.holding.owners.slots_of(shard));
         let kept = observer.owned(shard);
         let had = |slot: &u32| logged.iter().chain([&kept]).any(|of| of.contains(*slot));
         let owned = (0..world.case.config.slots).filter(had).map(|slot| slot..slot + 1).collect();

@@ -182,7 +182,7 @@ impl<'a> FunctionClient<'a> {
             let shard = observer.shards[node / self.setup.shards.size];
             shard.is_some_and(|shard| assignment.get(shard).is_some())
         };
-        let libraries = |node| Some(world.node(node)?.tables().libraries().encode());
+        let libraries = |node| Some(world.node(node)?.tables().metadata.libraries().encode());
         let mut members = (0..world.hosts.len()).filter(is_listed);
         let other = members.find(|node| libraries(*node) != libraries(0))?;
         Some(format!("n{other} has other libraries than n0"))

@@ -115,7 +115,7 @@ impl Write {
     fn is_stored_at(&self, node: &Node) -> bool {
         let (databases, key) = (node.databases(), self.key.as_bytes());
         let record = if self.db == Db::STRONG {
-            databases.strong.get(StrongDb::FIRST, key)
+            databases.strong.keys.get(StrongDb::FIRST, key)
         } else {
             databases.store.get(self.db, key)
         };

@@ -353,7 +353,7 @@ fn agreed<'w>(world: &'w World<'_>, first: usize, key: &[u8]) -> Option<Option<R
             Some(own) => {
                 own.holding.levels.serves(own.me, Slot::of(key, databases.store.slots()).0)
             }
-            None => first == 0 && databases.strong.shard_state().is_none(),
+            None => first == 0 && databases.strong.metadata.shard_state().is_none(),
         };
         let is_member = node.votes() && !node.is_removed() && !configuration.is_changing();
         let copy = (databases.store.get(Db::EVENTUAL, key), databases.store.flushed(Db::EVENTUAL));

@@ -153,10 +153,12 @@ impl Observer {
             }
             let mut steps =
                 Vec::from_iter((before.2 != leads).then_some((MoveStep::Elected, None)));
-            if seen.logged.as_ref() != tables.shard_state() {
-                let old = std::mem::replace(&mut seen.logged, tables.shard_state().cloned());
-                steps.extend(change(old.as_ref(), tables.shard_state(), LOGGED));
-                let ended = moving(old.as_ref()).filter(|_| moving(tables.shard_state()).is_none());
+            if seen.logged.as_ref() != tables.metadata.shard_state() {
+                let old =
+                    std::mem::replace(&mut seen.logged, tables.metadata.shard_state().cloned());
+                steps.extend(change(old.as_ref(), tables.metadata.shard_state(), LOGGED));
+                let ended = moving(old.as_ref())
+                    .filter(|_| moving(tables.metadata.shard_state()).is_none());
                 steps.extend(ended.map(|slot| (MoveStep::OutcomeLogged, Some(slot))));
             }
             if leads.is_some() {
@@ -175,7 +177,8 @@ impl Observer {
             }
             for (step, slot) in steps.into_iter().filter(|_| leads.is_some()) {
                 self.moves += u64::from(step == MoveStep::OwnerCommitted);
-                let other = slot.and_then(|slot| self.other_shard(tables.shard_state()?, slot));
+                let other =
+                    slot.and_then(|slot| self.other_shard(tables.metadata.shard_state()?, slot));
                 taken.push(Progress { step, leader: number, slot, other });
             }
         }
@@ -336,13 +339,13 @@ fn moving(shard_state: Option<&ShardState>) -> Option<u32> {
 /// Returns a slot for which the node has keys although its shard does not own it.
 fn foreign_slot(node: &Node) -> Option<u32> {
     let tables = node.tables();
-    let shard_state = tables.shard_state()?;
-    let used = Vec::from_iter(StrongDb::all().filter(|db| tables.counts(*db).keys > 0));
+    let shard_state = tables.metadata.shard_state()?;
+    let used = Vec::from_iter(StrongDb::all().filter(|db| tables.keys.counts(*db).keys > 0));
     let foreign =
         shard_state.holding.owners.runs().filter(|(_, owner)| owner.shard != shard_state.me);
     foreign
         .flat_map(|(run, _)| run)
-        .find(|slot| used.iter().any(|db| tables.slot(*db, *slot).0 > 0))
+        .find(|slot| used.iter().any(|db| tables.keys.slot(*db, *slot).0 > 0))
 }
 
 fn has_foreign_value(node: &Node, ShardState { me, holding, .. }: &ShardState) -> bool {

@@ -75,7 +75,7 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
             && !text.contains(|it: char| it.is_control() || it == '@')
     };
     let source = str::from_utf8(word(args, 2)).ok().filter(is_fit).ok_or(Fixed(BAD_SOURCE))?;
-    if !tx.tables().shard_state().is_none_or(is_settled) {
+    if !tx.tables().metadata.shard_state().is_none_or(is_settled) {
         return Err(Fixed(SLOTS_MOVE));
     }
     let hands_over = word(args, 4).eq_ignore_ascii_case(b"fenced");
@@ -146,7 +146,7 @@ fn become_standby(tx: &mut Tx<'_>, source: &str, epoch: u64) -> Done<'static> {
     }
     let current = tx.following().epoch();
     if epoch != current || tx.following().standby_source().is_none() {
-        let has_keys = StrongDb::all().any(|db| tx.tables().counts(db).keys > 0);
+        let has_keys = StrongDb::all().any(|db| tx.tables().keys.counts(db).keys > 0);
         if epoch <= current && !planted(Mutant::RepeatsStandbyEpoch) {
             return Err(Fixed(OTHER_EPOCH));
         } else if (current, epoch) == (0, 1) && (has_keys || tx.following().is_on()) {
@@ -259,15 +259,15 @@ fn unsigned(word: &[u8]) -> Result<u64, CommandError<'static>> {
 /// Replies with a list of one shard. The client's node joins the lists of all shards.
 fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let (shown, tables) = (tx.shown_slots(), tx.tables());
-    let slots = shown.unwrap_or_else(|| SlotSet::of(0..tables.slots()));
+    let slots = shown.unwrap_or_else(|| SlotSet::of(0..tables.keys.slots()));
     let ends = Vec::from_iter(slots.ranges().iter().flat_map(|run| [run.start, run.end - 1]));
-    let following = tables.following();
+    let following = tables.metadata.following();
     reply.array(1);
     let notes = [Following::WATCH, Following::CHECK].map(|name| following.field(name));
     let has_notes = notes.iter().any(|value| !value.is_empty());
     let has_epoch = has_notes || following.epoch() > 0;
     reply.array(4 + 2 * usize::from(has_epoch) + 2 * usize::from(has_notes));
-    reply.integer(tables.shard_state().map_or(ShardId::FIRST, |own| own.me).0.into());
+    reply.integer(tables.metadata.shard_state().map_or(ShardId::FIRST, |own| own.me).0.into());
     match following.source() {
         Some(source) => reply.bulk(source.as_bytes()),
         None => reply.null(),

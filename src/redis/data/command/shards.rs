@@ -124,7 +124,7 @@ fn change<T>(
     tx: &mut Tx<'_>,
     edit: impl FnOnce(&mut TargetAssignment) -> Result<T, &'static str>,
 ) -> Result<T, String> {
-    let (held, slots) = (tx.tables().shard_state().cloned(), tx.tables().slots());
+    let (held, slots) = (tx.tables().metadata.shard_state().cloned(), tx.tables().keys.slots());
     let mut shard_state = held.unwrap_or_else(|| {
         ShardState::new(ShardId::FIRST, 0, TargetAssignment::first(tx.rng.bits(), slots))
     });

@@ -28,7 +28,8 @@ pub struct RdbWriter {
 impl RdbWriter {
     /// Takes over a snapshot that has not been read yet. The writer ends it.
     pub fn new(id: SnapshotId, options: FileOptions, tables: &mut Tables) -> Self {
-        let (mut libraries, mut header) = (tables.take_libraries(id), Vec::new());
+        let (mut libraries, mut header) =
+            (tables.old_values.snapshot(id).take_libraries(), Vec::new());
         libraries.reverse();
         let has_libraries = libraries.iter().any(|library| !library.is_index());
         let mut outline = Outline { has_libraries, ..Outline::default() };
@@ -37,7 +38,7 @@ impl RdbWriter {
             libraries.retain(|library| !library.is_index());
             tables.end_snapshot(id);
         } else {
-            (snapshot, outline.counts) = (Some(id), tables.snapshot_counts(id));
+            (snapshot, outline.counts) = (Some(id), tables.old_values.snapshot(id).counts);
         }
         let encoder = Some(RdbEncoder::begin(&options, &outline, &mut header));
         Self { encoder, header, libraries, snapshot, large: None }
@@ -89,7 +90,10 @@ impl RdbWriter {
 
     /// Releases all that the writer holds in the tables. Does nothing if the file is complete.
     pub fn abandon(&mut self, tables: &mut Tables) {
-        self.large.take().into_iter().for_each(|(key, _)| tables.release_shared_key(key));
+        self.large
+            .take()
+            .into_iter()
+            .for_each(|(key, _)| tables.old_values.release_shared_key(key));
         self.snapshot.take().into_iter().for_each(|id| tables.end_snapshot(id));
         (self.encoder, self.header, self.libraries) = Default::default();
     }
@@ -97,10 +101,11 @@ impl RdbWriter {
     /// Releases the large key if it is written, and takes the next one that waits in the snapshot.
     fn advance_large(&mut self, tables: &mut Tables) {
         if let Some((key, _)) = self.large.take_if(|(_, cursor)| cursor.is_done()) {
-            tables.release_shared_key(key);
+            tables.old_values.release_shared_key(key);
         }
         if self.large.is_none()
-            && let Some(key) = self.snapshot.and_then(|id| tables.take_shared_key(id))
+            && let Some(key) =
+                self.snapshot.and_then(|id| tables.old_values.snapshot(id).take_shared())
         {
             self.large = Some((key, KeyCursor::START));
         }

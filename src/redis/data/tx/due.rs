@@ -35,12 +35,13 @@ impl Due {
             if is_new_key {
                 (self.db, self.key) = waiters.pop_ready(tables)?;
             }
-            let (db, key) = (self.db, tables.key(&self.key));
+            let (db, key) = (self.db, tables.keys.key(&self.key));
             let Some(waits) = waiters.of(db, key) else {
                 self.next.clear();
                 continue;
             };
-            let held = tables.find(db, key).and_then(|found| tables.collection(db, found));
+            let held =
+                tables.keys.find(db, key).and_then(|found| tables.keys.collection(db, found));
             if is_new_key {
                 let met = waits.iter().filter(|(need, _)| is_met(need, held));
                 self.next.extend(met.filter_map(|(need, all)| Some((*all.first()?, need.clone()))));

@@ -112,7 +112,7 @@ impl Excerpt {
 
     /// Passes the tree to the tables, which incrementally free the nodes that nobody else holds.
     pub fn discard(self, tables: &mut Tables) {
-        tables.discard(self.tree);
+        tables.old_values.discard(self.tree);
     }
 }
 

@@ -236,7 +236,7 @@ fn list<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Out
             return Err(CommandError::Word("ERR Unknown argument ", option, "").into());
         }
     }
-    let (start, libraries) = (reply.size(), tx.peek_tables().libraries());
+    let (start, libraries) = (reply.size(), tx.peek_tables().metadata.libraries());
     let listed = Vec::from_iter(libraries.lua().filter(|library| {
         let matches = |pattern: &Vec<u8>| {
             glob::matches_metered(pattern, &library.name.to_ascii_lowercase(), &tx.meter)

@@ -28,7 +28,7 @@ fn source_of<'a>(
     match Eval::parse(called, args).ok()?.script {
         Script::Text(text) => Some(text),
         Script::Hash(digits) => requests.script(&script::hash_of_hex(digits)?),
-        Script::Function(name) => Some(&tables.libraries().function(name)?.0.code),
+        Script::Function(name) => Some(&tables.metadata.libraries().function(name)?.0.code),
     }
 }
 

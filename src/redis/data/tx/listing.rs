@@ -31,7 +31,7 @@ impl Listing {
     #[must_use]
     pub fn begin(tables: &mut Tables, db: StrongDb, wall_ms: u64) -> Self {
         let snapshot = tables.begin_snapshot();
-        tables.narrow_snapshot_to(snapshot, db);
+        tables.old_values.snapshot(snapshot).narrow_to(db);
         Self { snapshot, wall_ms, len: 0, found: OutBuf::new() }
     }
 
@@ -45,7 +45,7 @@ impl Listing {
         (meter, reply_size_max): (&Meter, usize),
     ) -> bool {
         let (context, pattern) = (&requests.context, requests.args(at).get(1).unwrap_or_default());
-        let review = context.credentials.review(|stamp| tables.users_after(stamp));
+        let review = context.credentials.review(|stamp| tables.metadata.users_after(stamp));
         let user = review.user().or(context.user.as_deref());
         let is_done = tables.list_snapshot(self.snapshot, SLICE_SIZE, |db, record| {
             let is_shown = record.visible(self.wall_ms).is_some()

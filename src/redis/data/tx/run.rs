@@ -445,7 +445,7 @@ impl Requests {
             // The lookup deletes the key if it has expired.
             let kind = tx.meet(key).map(|(kind, _)| kind);
             let is_changed =
-                kind.is_some() != watch.existed || tx.tables().has_changed(db, key, watch);
+                kind.is_some() != watch.existed || tx.tables().keys.has_changed(db, key, watch);
             // Only the leader knows which changes of a stream or hash were quiet, that is, invisible to WATCH.
             let may_be_quiet = matches!(kind, Some(Some(Kind::Hash | Kind::Stream)));
             tx.needs_leader |= is_changed && may_be_quiet && tx.can_forward();

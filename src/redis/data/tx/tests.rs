@@ -13,7 +13,7 @@ mod seeing;
 mod waiting;
 mod watching;
 
-use crate::store::strong::{Counts, StrongDb, Tables};
+use crate::store::strong::{Counts, StrongDb, Tables, Totals};
 use base::{
     probe::{Mutant, plant},
     record::{Record, Version},
@@ -28,7 +28,7 @@ type Row = (u8, Vec<u8>, Vec<u8>, Option<u64>, Version);
 struct Contents {
     rows: Vec<Row>,
     counts: Vec<Counts>,
-    keys_and_bytes: (u64, u64),
+    totals: Totals,
     version: Version,
 }
 
@@ -39,10 +39,10 @@ fn row(db: StrongDb, record: Record<'_>) -> Row {
 
 fn contents(tables: &Tables) -> Contents {
     tables.check();
-    let mut rows: Vec<_> = tables.records().map(|(db, record)| row(db, record)).collect();
+    let mut rows: Vec<_> = tables.keys.records().map(|(db, record)| row(db, record)).collect();
     rows.sort();
-    let counts = StrongDb::all().map(|db| tables.counts(db)).collect();
-    Contents { rows, counts, keys_and_bytes: tables.keys_and_bytes(), version: tables.version() }
+    let counts = StrongDb::all().map(|db| tables.keys.counts(db)).collect();
+    Contents { rows, counts, totals: tables.keys.totals(), version: tables.version() }
 }
 
 fn words(line: &str) -> Vec<Vec<u8>> {

@@ -98,7 +98,7 @@ impl Waiters {
 
     pub fn add(&mut self, number: u64, Wait { db, needs, .. }: &Wait, tables: &Tables) {
         for (key, need) in needs {
-            let (key, db) = (tables.key(key), *db);
+            let (key, db) = (tables.keys.key(key), *db);
             let hash = key.hash();
             let new =
                 || Queue { hash, db, key: key.bytes.into(), waits: ByNeed::new(), is_ready: false };
@@ -110,7 +110,7 @@ impl Waiters {
 
     pub fn remove(&mut self, number: u64, Wait { db, needs, .. }: &Wait, tables: &Tables) {
         for (key, need) in needs {
-            let key = tables.key(key);
+            let key = tables.keys.key(key);
             let Ok(mut queue) = self.queues.find_entry(key.hash(), |queue| queue.is(*db, key))
             else {
                 continue;
@@ -139,7 +139,7 @@ impl Waiters {
     /// Removes and returns the next key that has changed.
     pub(super) fn pop_ready(&mut self, tables: &Tables) -> Option<(StrongDb, Box<[u8]>)> {
         let (db, bytes) = self.ready.pop_front()?;
-        let key = tables.key(&bytes);
+        let key = tables.keys.key(&bytes);
         self.queues
             .find_mut(key.hash(), |queue| queue.is(db, key))
             .into_iter()
@@ -149,7 +149,7 @@ impl Waiters {
 
     /// Marks the keys that `wait` is for as changed.
     pub fn touch(&mut self, wait: &Wait, tables: &Tables) {
-        wait.needs.iter().for_each(|(key, _)| self.on_change(wait.db, tables.key(key)));
+        wait.needs.iter().for_each(|(key, _)| self.on_change(wait.db, tables.keys.key(key)));
     }
 
     #[inline]
@@ -166,7 +166,7 @@ impl Waiters {
     pub fn recheck(&mut self, wait: &Wait, tables: &Tables) {
         for (key, own) in wait.needs.iter().filter(|(_, need)| matches!(need, Need::IdleEntry(..)))
         {
-            self.schedule(wait.db, tables.key(key), |need| need == own);
+            self.schedule(wait.db, tables.keys.key(key), |need| need == own);
         }
     }
 

@@ -181,6 +181,12 @@ pub(super) fn is_portable(record: &Record<'_>) -> bool {
         && (!record.is_collection || CollectionHeader::of(record).is_some_and(is_valid))
 }
 
+/// Returns the value of a record, unless the record refers to a tree.
+#[must_use]
+pub fn portable_value<'r>(record: &Record<'r>) -> Option<&'r [u8]> {
+    record.value.filter(|_| tree_of(record).is_none())
+}
+
 /// Whether a record is a collection without elements, which is what the first change of a large collection stores.
 #[must_use]
 pub fn is_empty_collection(record: &Record<'_>) -> bool {

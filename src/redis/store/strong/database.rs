@@ -69,6 +69,13 @@ pub struct Counts {
     pub streams: u64,
 }
 
+/// The sums of the [`Counts`] that each request may need.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    pub keys: u64,
+    pub bytes: u64,
+}
+
 /// The location of a key's record. Valid only until the next change.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
@@ -94,6 +101,20 @@ impl Counts {
         } else if is_stream(record) {
             self.streams = self.streams.wrapping_add_signed(by);
         }
+    }
+}
+
+impl Totals {
+    #[inline(always)]
+    pub(super) const fn add(&mut self, counts: &Counts) {
+        self.keys += counts.keys;
+        self.bytes += counts.bytes;
+    }
+
+    #[inline(always)]
+    pub(super) const fn subtract(&mut self, counts: &Counts) {
+        self.keys -= counts.keys;
+        self.bytes -= counts.bytes;
     }
 }
 
@@ -201,8 +222,8 @@ impl Database {
         }
     }
 
-    /// Stores a record and returns its encoding. `found` is the location of the key's current record, and `hashing` is
-    /// (number of slots, hash seed).
+    /// Stores a record and returns its location. `found` is that of the key's current record, and `hashing` is (number
+    /// of slots, hash seed).
     #[inline(always)]
     pub(super) fn put(
         &mut self,
@@ -210,7 +231,7 @@ impl Database {
         found: Option<Found>,
         record: &Record<'_>,
         hashing: (u32, u64),
-    ) -> &[u8] {
+    ) -> Found {
         let found = if let Some(found @ Found { handle, .. }) = found
             && let old = self.arena.get(handle).record()
             && record.is_shaped_like(&old)
@@ -223,7 +244,7 @@ impl Database {
             self.place(key, found, record, hashing)
         };
         self.count_in(key, found, record);
-        self.encoded(found).bytes()
+        found
     }
 
     /// Like [`Database::put`], for a record that already has its own allocation.

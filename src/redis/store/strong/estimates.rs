@@ -8,7 +8,7 @@ use base::record::Version;
 const PLACES: usize = 4096;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Estimates {
+pub struct Estimates {
     /// Empty until the first count is cached.
     places: Vec<Estimate>,
     /// The highest version in `places`.
@@ -23,12 +23,14 @@ struct Estimate {
 }
 
 impl Estimates {
-    pub(super) fn get(&self, key: Key<'_>, version: Version) -> Option<i64> {
+    /// Returns the count of the HyperLogLog that a key has at this version, if it is cached.
+    #[must_use]
+    pub fn get(&self, key: Key<'_>, version: Version) -> Option<i64> {
         let cached = self.places.get(key.hash() as usize % PLACES)?;
         (cached.version == version && cached.key_hash == key.hash()).then_some(cached.count)
     }
 
-    pub(super) fn insert(&mut self, key: Key<'_>, version: Version, count: i64) {
+    pub fn insert(&mut self, key: Key<'_>, version: Version, count: i64) {
         self.places.resize(PLACES, Estimate::default());
         self.places[key.hash() as usize % PLACES] =
             Estimate { version, key_hash: key.hash(), count };

@@ -32,7 +32,7 @@ impl InFlight {
             match change.key() {
                 Some((_, key)) => {
                     self.by_group.resize(GROUPS, Version::NONE);
-                    self.by_group[group_of(tables.key(key))] = version;
+                    self.by_group[group_of(tables.keys.key(key))] = version;
                 }
                 None if planted(Mutant::OverlooksFlushInFlight) => {}
                 None => self.unnamed = self.unnamed.max(version),

@@ -24,12 +24,12 @@ fn put(tables: &mut Tables, version: Version, expires_at_ms: Option<u64>, value:
 fn with_string(expires_at_ms: Option<u64>) -> Tables {
     let mut tables = Tables::new(1, 1);
     put(&mut tables, Version::from_bits(1), expires_at_ms, &[7; SIZE]);
-    tables.keep_undo(true);
+    tables.old_values.keeps_undo = true;
     tables
 }
 
 fn address(tables: &Tables) -> *const u8 {
-    tables.get(DB, KEY).unwrap().value.unwrap().as_ptr()
+    tables.keys.get(DB, KEY).unwrap().value.unwrap().as_ptr()
 }
 
 #[test]
@@ -63,13 +63,13 @@ fn a_rename_and_its_undo_leave_the_value_in_its_place() {
         let (savepoint, place, digest) = (tables.savepoint(), address(&tables), tables.digest());
         for pair in [KEY, b"", &[b'k'; 300], b"short"].windows(2) {
             rename(&mut tables, pair[0], pair[1]);
-            let record = tables.get(DB, pair[1]).unwrap();
+            let record = tables.keys.get(DB, pair[1]).unwrap();
             assert_eq!(
                 (record.value.unwrap().as_ptr(), record.expires_at_ms),
                 (place, expires_at_ms)
             );
         }
-        assert!(tables.overhead() < 2000 && tables.keys_and_bytes().0 == 1);
+        assert!(tables.overhead() < 2000 && tables.keys.totals().keys == 1);
         tables.undo_to(savepoint);
         assert_eq!((address(&tables), tables.digest()), (place, digest));
         tables.check();
@@ -85,7 +85,7 @@ fn a_string_takes_keys_of_any_size() {
         let (savepoint, digest) = (tables.savepoint(), tables.digest());
         for pair in [KEY, &[b'k'; 3000], &vec![b'k'; 65_535], b"k"].windows(2) {
             rename(&mut tables, pair[0], pair[1]);
-            assert!(tables.get(DB, pair[1]).unwrap().value.unwrap() == value);
+            assert!(tables.keys.get(DB, pair[1]).unwrap().value.unwrap() == value);
             tables.check();
         }
         tables.undo_to(savepoint);
@@ -120,11 +120,11 @@ fn undo_and_snapshots_keep_a_string_that_is_overwritten_or_deleted_without_a_cop
 #[test]
 fn undo_keeps_a_large_element_without_a_copy() {
     let second = |tables: &Tables| {
-        let found = tables.find(DB, tables.key(KEY)).unwrap();
-        tables.collection(DB, found).unwrap().elements.get(1).unwrap().as_ptr()
+        let found = tables.keys.find(DB, tables.keys.key(KEY)).unwrap();
+        tables.keys.collection(DB, found).unwrap().elements.get(1).unwrap().as_ptr()
     };
     let apply = |tables: &mut Tables, edit: &Edit| {
-        let (base, version) = (Base::of(tables.get(DB, KEY).unwrap().version), next(tables));
+        let (base, version) = (Base::of(tables.keys.get(DB, KEY).unwrap().version), next(tables));
         let steps = edit.steps();
         tables.apply_at(
             Change::Edit { db: DB, version, key: KEY, base, expires_at_ms: None, steps },
@@ -141,13 +141,13 @@ fn undo_keeps_a_large_element_without_a_copy() {
         [&b"a"[..], &[7; SIZE], b"c"].into_iter().for_each(|element| edit.push(&[element]));
         let stamp = (next(&tables), None);
         tables.create(
-            (DB, tables.key(KEY)),
+            (DB, tables.keys.key(KEY)),
             CollectionHeader::plain(Kind::List),
             stamp,
             edit.steps(),
         );
         apply(&mut tables, &edit);
-        tables.keep_undo(true);
+        tables.old_values.keeps_undo = true;
         let (savepoint, place, digest) = (tables.savepoint(), second(&tables), tables.digest());
         edit.clear();
         edit.insert(0, &[b"before"]);
@@ -165,6 +165,6 @@ fn undo_keeps_a_large_element_without_a_copy() {
 #[test]
 fn a_digest_leaves_out_a_slot_before_it_reads_a_value_that_is_too_large() {
     let tables = with_string(None);
-    assert_eq!(tables.digest_of(DB, 0, SIZE), (None, 0));
-    assert!(matches!(tables.digest_of(DB, 0, 2 * SIZE), (Some(_), SIZE..)));
+    assert_eq!(tables.keys.digest_of(DB, 0, SIZE), (None, 0));
+    assert!(matches!(tables.keys.digest_of(DB, 0, 2 * SIZE), (Some(_), SIZE..)));
 }

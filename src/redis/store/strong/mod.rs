@@ -10,6 +10,7 @@
 //! | `note_kind` | the numbers of all kinds of notes |
 //! | `collection` | the record of a key that is not a string |
 //! | `database` | the records of one database |
+//! | `keys` | all databases by their numbers, and lookups in them |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
 //! | `quiet` | the edits of streams that WATCH must not see |
 //! | `estimates` | the latest results of PFCOUNT |
@@ -19,12 +20,14 @@
 //! | `libraries` | the libraries of FUNCTION LOAD, and the definitions of search indexes |
 //! | `indexes` | this node's contents of those indexes |
 //! | `users` | the ACL users |
+//! | `metadata` | the following state, the libraries, the users and the shard state together |
 //! | `patch` | an in-place change of a part of a record |
 //! | `undo` | how to roll back the changes that are not committed |
 //! | `in_flight` | the keys that a follower's unapplied entries change |
 //! | `snapshot` | a snapshot of all keys, which is read in slices while they change |
 //! | `unfold` | a large collection as changes of bounded size |
 //! | `whole` | a key with all that it holds |
+//! | `old_values` | undo, the open snapshots and the garbage together |
 //! | `tables` | all of these together |
 
 mod change;
@@ -37,9 +40,12 @@ mod features;
 mod following;
 mod in_flight;
 mod indexes;
+mod keys;
 mod large;
 mod libraries;
+mod metadata;
 mod note_kind;
+mod old_values;
 mod patch;
 mod quiet;
 mod saved;
@@ -54,9 +60,9 @@ pub use change::{Base, Change, Copied, StrongDb};
 pub use collection::deadline_of;
 pub use collection::{
     Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, is_of_module,
-    stored_size,
+    portable_value, stored_size,
 };
-pub use database::{Counts, Found};
+pub use database::{Counts, Found, Totals};
 pub use features::{Feature, Features};
 pub use following::{
     FENCE_STREAM, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STAGED_STREAM,
@@ -67,14 +73,16 @@ pub use indexes::{
     Answer, ChangedKeys, Ended, Host, IndexLimits, IndexState, Indexes, LocalIndex, Pace, Scan,
     Searches, Slice, Ticket,
 };
+pub use keys::{EditTarget, Keys, Prefetched, Watch};
 pub use large::LargeChange;
 pub use libraries::{
     LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX, Libraries, Library, LibraryFunction, ScriptFlags,
 };
+pub use metadata::Metadata;
 pub use note_kind::NoteKind;
-pub use snapshot::SnapshotId;
-pub use tables::EditTarget;
-pub use tables::{Prefetched, Savepoint, Tables, Watch};
+pub use old_values::OldValues;
+pub use snapshot::{Snapshot, SnapshotId};
+pub use tables::{Savepoint, Tables};
 pub use users::LoggedUsers;
 pub use whole::{SharedKey, WholeKey};
 

@@ -12,26 +12,26 @@ use std::{
     sync::Arc,
 };
 
-use slab::Slab;
-
 use super::{
     change::{Change, StrongDb},
     collection::tree_of,
     database::{Counts, Database, Found},
     following::Following,
+    keys::Keys,
     large::{LargeChange, PendingLargeChanges},
-    libraries::{Libraries, Library},
+    libraries::Library,
+    metadata::Metadata,
     saved::SavedRecords,
     undo::VersionedShardState,
     unfold::Unfolding,
-    users::{LoggedUsers, UnreadUsers},
+    users::UnreadUsers,
     whole::{SharedKey, SharedValue, WholeKey},
 };
-use crate::{key::Key, large::Large, sequence::Pruned, table::fingerprint};
+use crate::{garbage::Garbage, key::Key, large::Large, sequence::Pruned, table::fingerprint};
 use base::{
     probe::{Mutant, planted},
     record::{Record, Version},
-    shards::Slots,
+    shards::{ShardState, Slots},
 };
 
 /// The reader advances in the tables only while fewer than this many trees are waiting to be emitted.
@@ -48,13 +48,13 @@ const NAME_COST: usize = 48;
 pub struct SnapshotId(pub(super) usize);
 
 #[derive(Clone, Debug)]
-pub(super) struct Snapshot {
+pub struct Snapshot {
     version: Version,
     /// For each database number, the index of the `Database` that it mapped to when the snapshot started. A flush or
     /// swap does not change these.
-    pub(super) slab_keys: [usize; StrongDb::STORED_COUNT],
+    slab_keys: [usize; StrongDb::STORED_COUNT],
     /// The statistics of each database when the snapshot started.
-    pub(super) counts: [Counts; StrongDb::COUNT],
+    pub counts: [Counts; StrongDb::COUNT],
     /// The index after that of the last database whose keys the snapshot contains.
     db_end: usize,
     /// The slots whose keys the snapshot contains.
@@ -65,7 +65,7 @@ pub(super) struct Snapshot {
     following: Following,
     users: UnreadUsers,
     /// The libraries that are not emitted yet. They follow the shard state, and precede all keys.
-    pub(super) libraries: VecDeque<Arc<Library>>,
+    libraries: VecDeque<Arc<Library>>,
     /// The stamp of the libraries, until it is emitted after them. `None` if no library was ever stored.
     stamp: Option<Version>,
     /// The reader's position, as (database, slot, fingerprint).
@@ -81,21 +81,16 @@ pub(super) struct Snapshot {
     kept: VecDeque<(StrongDb, Large)>,
     kept_size: usize,
     /// Trees that are waiting to be emitted, because the reader has reached them or they were saved before a change.
-    pub(super) trees: VecDeque<Unfolding>,
-    pub(super) aside: PendingLargeChanges,
+    trees: VecDeque<Unfolding>,
+    aside: PendingLargeChanges,
 }
 
 impl Snapshot {
-    pub(super) fn new(
-        version: Version,
-        (slab_keys, databases): ([usize; StrongDb::STORED_COUNT], &Slab<Database>),
-        shard_state: Option<VersionedShardState>,
-        libraries: &Libraries,
-        following: Following,
-        users: &LoggedUsers,
-    ) -> Self {
+    /// Starts a snapshot, which holds the databases until [`Snapshot::end`].
+    pub(super) fn new(version: Version, keys: &mut Keys, metadata: &Metadata) -> Self {
+        let (slab_keys, libraries) = (keys.hold_all(), metadata.libraries());
         let is_kept = |_: &&Arc<Library>| !planted(Mutant::SnapshotOmitsLibraries);
-        let counts = |index: usize| databases[slab_keys[index]].counts;
+        let counts = |index: usize| keys.held(slab_keys[index]).counts;
         let has_staged = StrongDb::all().any(|db| counts(db.staging().index()).keys > 0);
         Self {
             version,
@@ -103,9 +98,9 @@ impl Snapshot {
             counts: std::array::from_fn(counts),
             db_end: if has_staged { StrongDb::STORED_COUNT } else { StrongDb::COUNT },
             slots: 0..u32::MAX,
-            shard_state,
-            following,
-            users: UnreadUsers::new(users),
+            shard_state: metadata.logged_shard_state().cloned(),
+            following: metadata.following().clone(),
+            users: UnreadUsers::new(metadata.users()),
             libraries: libraries.iter().filter(is_kept).cloned().collect(),
             stamp: Some(libraries.stamp).filter(|stamp| *stamp != Version::NONE),
             at: (0, 0, 0),
@@ -121,25 +116,47 @@ impl Snapshot {
 
     /// Restricts the snapshot to the keys of `slots`, drops its following state, staged keys and users, and removes
     /// and returns its shard state. Must be called before anything is read or changed.
-    pub(super) fn narrow(&mut self, slots: Slots) -> Option<VersionedShardState> {
+    pub fn narrow(&mut self, slots: Slots) -> Option<Arc<ShardState>> {
         (self.at.1, self.slots) = (slots.start, slots);
         self.following = Following::default();
         self.users = UnreadUsers::default();
         self.omit_staged();
-        self.shard_state.take()
+        self.shard_state.take().map(|(_, shard_state)| shard_state)
     }
 
-    pub(super) const fn omit_staged(&mut self) {
+    /// Leaves out the staging databases.
+    pub const fn omit_staged(&mut self) {
         self.db_end = StrongDb::COUNT;
     }
 
     /// Restricts the snapshot to the keys of `db`. Must be called before anything is read or changed.
-    pub(super) const fn narrow_to(&mut self, db: StrongDb) {
+    pub const fn narrow_to(&mut self, db: StrongDb) {
         (self.at.0, self.db_end) = (db.index(), db.index() + 1);
     }
 
-    pub(super) fn omit_libraries(&mut self) {
+    /// Leaves out the libraries. Must be called before anything is read.
+    pub fn omit_libraries(&mut self) {
         (self.libraries, self.stamp) = (VecDeque::new(), None);
+    }
+
+    /// Removes the libraries. Must be called before anything is read.
+    pub fn take_libraries(&mut self) -> Vec<Arc<Library>> {
+        self.libraries.drain(..).collect()
+    }
+
+    /// Sets aside the changes that are [large](Change::is_large) for `value_size_max` instead of emitting them. The
+    /// reader must get them from [`Snapshot::take_large_change`] after each slice.
+    pub const fn set_large_changes_aside(&mut self, value_size_max: usize) {
+        self.aside.value_size_max = value_size_max;
+    }
+
+    pub fn take_large_change(&mut self) -> Option<LargeChange> {
+        self.aside.changes.pop_front()
+    }
+
+    pub(super) fn end(self, keys: &mut Keys, garbage: &mut Garbage) {
+        garbage.add_trees(self.trees.into_iter().map(|left| left.tree).enumerate().collect());
+        self.slab_keys.into_iter().for_each(|slab_key| keys.release(slab_key, garbage));
     }
 
     pub(super) const fn memory(&self) -> usize {
@@ -243,7 +260,8 @@ impl Snapshot {
     /// costs a little too. Returns whether all records have been emitted.
     pub(super) fn read(
         &mut self,
-        (databases, pruned): (&mut Slab<Database>, &mut Pruned),
+        keys: &mut Keys,
+        pruned: &mut Pruned,
         mut budget: usize,
         mut show: impl FnMut(Change<'_>),
     ) -> bool {
@@ -266,8 +284,8 @@ impl Snapshot {
                     continue;
                 }
             }
-            let database = &mut databases[self.slab_keys[first.record().0.index()]];
-            if let Some(cost) = first.unshare(&mut database.trees) {
+            let trees = keys.trees_mut(self.slab_keys[first.record().0.index()]);
+            if let Some(cost) = first.unshare(trees) {
                 taken += cost;
             } else if let Some(done) = self.trees.pop_front() {
                 pruned.add(done.tree);
@@ -275,7 +293,7 @@ impl Snapshot {
         }
         // The tables get a share of the budget too, or writers could keep the reader from ever finishing.
         budget = budget.saturating_sub(taken).max(budget.div_ceil(2));
-        self.scan(databases, budget, |snapshot, db, database, found| {
+        self.scan(keys, budget, |snapshot, db, database, found| {
             let record = database.encoded(found).record();
             if tree_of(&record).is_some() {
                 snapshot.share(db, database, found);
@@ -292,7 +310,8 @@ impl Snapshot {
     /// Like [`Snapshot::read`], but emits only records, whose values cost nothing.
     pub(super) fn list(
         &mut self,
-        (databases, pruned): (&Slab<Database>, &mut Pruned),
+        keys: &Keys,
+        pruned: &mut Pruned,
         budget: usize,
         mut show: impl FnMut(StrongDb, Record<'_>),
     ) -> bool {
@@ -315,7 +334,7 @@ impl Snapshot {
             }
         }
         let left = budget.saturating_sub(taken).max(budget.div_ceil(2));
-        self.scan(databases, left, |_, db, database, found| {
+        self.scan(keys, left, |_, db, database, found| {
             Some(show(db, database.encoded(found).record()))
         });
         self.is_read()
@@ -325,21 +344,22 @@ impl Snapshot {
     /// was used. Stops at a large key, which [`Snapshot::take_shared`] then returns.
     pub(super) fn read_keys(
         &mut self,
-        databases: &Slab<Database>,
+        keys: &Keys,
         budget: usize,
         mut show: impl FnMut(WholeKey<'_>) -> usize,
     ) -> usize {
         let taken = self.saved.take(budget, |db, record| show(WholeKey::inline(db, record)));
         let left = budget.saturating_sub(taken);
-        let scanned = self.scan(databases, left, |snapshot, db, database, found| {
+        let scanned = self.scan(keys, left, |snapshot, db, database, found| {
             let is_small = !snapshot.share(db, database, found);
             is_small.then(|| show(WholeKey::inline(db, database.encoded(found).record())))
         });
         taken + scanned
     }
 
-    /// Removes a large key that the reader has reached, or that was saved before a change.
-    pub(super) fn take_shared(&mut self) -> Option<SharedKey> {
+    /// Removes a large key that the reader has reached, or that was saved before a change. Pass it to
+    /// `OldValues::release_shared_key` afterwards.
+    pub fn take_shared(&mut self) -> Option<SharedKey> {
         if let Some((db, large)) = self.kept.pop_front() {
             self.kept_size -= large.bytes().len();
             return Some(SharedKey(SharedValue::String(db, large)));
@@ -359,7 +379,7 @@ impl Snapshot {
     /// returns the cost of a record, or `None` to stop. Returns how much of the budget was used.
     fn scan(
         &mut self,
-        databases: &Slab<Database>,
+        keys: &Keys,
         budget: usize,
         mut visit: impl FnMut(&mut Self, StrongDb, &Database, Found) -> Option<usize>,
     ) -> usize {
@@ -370,7 +390,7 @@ impl Snapshot {
             && self.at.0 < self.db_end
             && let Some(db) = StrongDb::stored(self.at.0 as u8)
         {
-            let (database, slot) = (&databases[self.slab_keys[db.index()]], self.at.1);
+            let (database, slot) = (keys.held(self.slab_keys[db.index()]), self.at.1);
             let (mut next, mut last) = (database.ordered((slot, self.at.2), &mut records), None);
             taken += GROUP_COST;
             for (fingerprint, found) in records.drain(..) {

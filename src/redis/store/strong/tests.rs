@@ -21,7 +21,7 @@ fn entry(db: StrongDb, record: Record<'_>) -> (Place, Held) {
 
 fn contents(tables: &Tables) -> Model {
     tables.check();
-    tables.records().map(|(db, record)| entry(db, record)).collect()
+    tables.keys.records().map(|(db, record)| entry(db, record)).collect()
 }
 
 fn any_db(rng: &mut Rng) -> StrongDb {
@@ -134,7 +134,7 @@ fn changes_do_what_the_model_does_and_undo_takes_them_back() {
     for seed in 0..40 {
         let (rng, mut tables, mut model) =
             (&mut Rng::new(seed), Tables::new(4, seed), Model::new());
-        tables.keep_undo(true);
+        tables.old_values.keeps_undo = true;
         let mut saved = Vec::new();
         for _ in 0..40 {
             saved.push((tables.savepoint(), model.clone()));
@@ -163,7 +163,7 @@ fn snapshots_are_exact() -> bool {
         let (rng, mut tables, mut model) =
             (&mut Rng::new(seed), Tables::new(4, seed), Model::new());
         change_some(rng, 200, &mut tables, &mut model);
-        tables.keep_undo(true);
+        tables.old_values.keeps_undo = true;
         let (snapshot, expected, mut shown) = (tables.begin_snapshot(), model.clone(), Vec::new());
         while !tables.list_snapshot(snapshot, 200, |db, record| shown.push(entry(db, record))) {
             let before = (tables.savepoint(), model.clone());
@@ -204,7 +204,7 @@ fn watch_sees_every_change_of_its_key_and_no_other() {
                 .any(|change| change.is_some_and(|change| change.key().is_none()));
             tables.apply_all(&change, |_, _| {});
         }
-        let told = tables.has_changed(place.0, tables.key(&place.1), watch);
+        let told = tables.keys.has_changed(place.0, tables.keys.key(&place.1), watch);
         // A false positive is allowed after a flush or swap, which may have removed a key that was created in between.
         assert!(told == is_changed || (told && is_rearranged), "seed {seed}");
         outcomes.insert((watch.existed, model.contains_key(&place), told));
@@ -236,7 +236,7 @@ fn put_expiring(tables: &mut Tables, key: &[u8], expires_at_ms: Option<u64>) {
     let version = Version::from_bits(tables.version().to_bits() + 1);
     let (db, value) = (Db::STRONG, Some(&b"v"[..]));
     let record = Record { db, key, version, expires_at_ms, value, is_collection: false };
-    tables.put(StrongDb::FIRST, tables.key(key), &record);
+    tables.put(StrongDb::FIRST, tables.keys.key(key), &record);
 }
 
 fn delete(tables: &mut Tables, key: &[u8]) {
@@ -248,7 +248,7 @@ fn delete(tables: &mut Tables, key: &[u8]) {
 fn a_snapshot_has_each_key_once_while_its_table_is_rebuilt() {
     let (mut tables, mut shown, mut added) = (Tables::new(1, 1), Vec::new(), 20_000_u32);
     (0..added).for_each(|n| put_expiring(&mut tables, &n.to_be_bytes(), None));
-    let (snapshot, layout) = (tables.begin_snapshot(), tables.slot(StrongDb::FIRST, 0).1);
+    let (snapshot, layout) = (tables.begin_snapshot(), tables.keys.slot(StrongDb::FIRST, 0).1);
     while !tables.list_snapshot(snapshot, 1000, |_, record| shown.push(record.key.to_vec())) {
         for _ in 0..20 {
             put_expiring(&mut tables, &added.to_be_bytes(), None);
@@ -256,7 +256,7 @@ fn a_snapshot_has_each_key_once_while_its_table_is_rebuilt() {
         }
         delete(&mut tables, &(added * 7 % 20_000).to_be_bytes());
     }
-    assert_ne!(tables.slot(StrongDb::FIRST, 0).1, layout);
+    assert_ne!(tables.keys.slot(StrongDb::FIRST, 0).1, layout);
     shown.sort();
     assert!(shown.into_iter().eq((0..20_000_u32).map(u32::to_be_bytes)));
 }
@@ -266,7 +266,7 @@ fn a_snapshot_lacks_a_key_that_arrives_later_with_an_old_version() {
     let (mut tables, db, mut shown) = (Tables::new(1, 1), StrongDb::FIRST, Vec::new());
     put_expiring(&mut tables, b"returns", None);
     let (before, snapshot) = (tables.clone(), tables.begin_snapshot());
-    let record = before.get(db, b"returns").expect("a record");
+    let record = before.keys.get(db, b"returns").expect("a record");
     delete(&mut tables, b"returns");
     for key in [&b"returns"[..], b"arrives", b"arrives"] {
         tables.apply_at(Change::Put { db, record: Record { key, ..record } }, None);
@@ -294,7 +294,7 @@ fn the_work_to_find_an_expired_key_does_not_grow_with_the_database() {
 fn the_sweep_misses_no_key_while_tables_grow_empty_and_are_rolled_back() {
     for seed in 0..20 {
         let (rng, mut tables) = (&mut Rng::new(seed), Tables::new(2, seed));
-        tables.keep_undo(true);
+        tables.old_values.keeps_undo = true;
         for wall_ms in 0..120 {
             let before = tables.savepoint();
             for _ in 0..rng.below(150) {
@@ -319,7 +319,7 @@ fn the_sweep_misses_no_key_while_tables_grow_empty_and_are_rolled_back() {
                 found.iter().for_each(|(_, key)| delete(&mut tables, key));
             }
             let is_visible = |(_, record): (_, Record<'_>)| record.visible(wall_ms).is_some();
-            assert!(tables.records().all(is_visible), "seed {seed} at {wall_ms}");
+            assert!(tables.keys.records().all(is_visible), "seed {seed} at {wall_ms}");
             let mut found = Vec::new();
             tables.find_expired(wall_ms + 1, 1, &mut found);
             found.iter().for_each(|(_, key)| delete(&mut tables, key));
@@ -333,7 +333,7 @@ fn the_sweep_finds_a_key_whose_deletion_was_rolled_back() {
     keys.clone().for_each(|key| put_expiring(&mut tables, &key, Some(u64::MAX - 1)));
     // The gaps make a restored key land before its old bucket, so it has to be moved back there.
     keys.clone().step_by(2).for_each(|key| delete(&mut tables, &key));
-    tables.keep_undo(true);
+    tables.old_values.keeps_undo = true;
     for key in keys.skip(1).step_by(2) {
         put_expiring(&mut tables, &key, Some(1));
         let (before, mut found) = (tables.savepoint(), Vec::new());

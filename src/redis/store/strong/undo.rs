@@ -6,6 +6,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use super::{
     change::{Change, StrongDb},
+    keys::Binding,
     libraries::Library,
     patch::Patch,
 };
@@ -62,17 +63,6 @@ pub(super) type VersionedShardState = (Version, Arc<ShardState>);
 /// The library that a change has replaced, if any, and the (`stamp`, `changed`) of the libraries before it.
 pub(super) type OldLibrary = (Option<Arc<Library>>, (Version, Version));
 
-/// Maps a database number to the `Database` that holds its records, and says when that mapping last changed.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Binding {
-    /// Index into `Tables::databases`.
-    pub(super) slab_key: usize,
-    /// The version of the last flush or swap.
-    pub(super) replaced: Version,
-    /// No key that was created after this version has been removed by a flush or swap.
-    pub(super) lost: Version,
-}
-
 /// The bindings before a flush or swap.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OldBindings {
@@ -97,16 +87,20 @@ pub(super) enum UndoEntry {
     Rename((StrongDb, Vec<u8>), (StrongDb, Vec<u8>), Version),
     /// Restores an encoded record.
     Restore(StrongDb, Vec<u8>),
-    /// Restores a part of the following state: the stream and the value of a `Change::Following`.
-    RestoreFollowing(Vec<u8>, Vec<u8>),
     RestoreLarge(StrongDb, Large),
-    /// Restores or deletes the library of this name.
-    RestoreLibrary(Vec<u8>, OldLibrary),
+    RestoreMetadata(OldMetadata),
     /// Restores an encoded record, and the tree that it referred to.
     RestoreTree(StrongDb, Vec<u8>, Tree),
-    RestoreShardState(Option<VersionedShardState>),
-    /// Restores a user or their stamp, by an encoded `Change::User`.
-    RestoreUser(Vec<u8>),
+}
+
+pub(super) enum OldMetadata {
+    /// The stream and the value of a `Change::Following`.
+    Following(Vec<u8>, Vec<u8>),
+    /// The library of this name.
+    Library(Vec<u8>, OldLibrary),
+    ShardState(Option<VersionedShardState>),
+    /// A user or the users' stamp, as an encoded `Change::User`.
+    User(Vec<u8>),
 }
 
 impl Undo {
@@ -248,15 +242,18 @@ impl Undo {
             }
             RESTORE_FOLLOWING => {
                 let mut fields = Fields::of(&bytes);
-                UndoEntry::RestoreFollowing(fields.sized()?.to_vec(), fields.rest()?.to_vec())
+                let (stream, value) = (fields.sized()?.to_vec(), fields.rest()?.to_vec());
+                UndoEntry::RestoreMetadata(OldMetadata::Following(stream, value))
             }
             RESTORE_LIBRARY => {
                 let (_, old) = self.libraries.pop_back()?;
                 self.kept_size -= old.0.as_deref().map_or(0, Library::size);
-                UndoEntry::RestoreLibrary(bytes, old)
+                UndoEntry::RestoreMetadata(OldMetadata::Library(bytes, old))
             }
-            RESTORE_SHARD_STATE => UndoEntry::RestoreShardState(self.shard_states.pop_back()?.1),
-            RESTORE_USER => UndoEntry::RestoreUser(bytes),
+            RESTORE_SHARD_STATE => {
+                UndoEntry::RestoreMetadata(OldMetadata::ShardState(self.shard_states.pop_back()?.1))
+            }
+            RESTORE_USER => UndoEntry::RestoreMetadata(OldMetadata::User(bytes)),
             PATCH => UndoEntry::Patch(db, bytes),
             MOVE_BACK => {
                 let mut fields = Fields::of(&bytes);

@@ -62,7 +62,7 @@ pub(crate) fn export(
 }
 
 fn answer(session: &mut Session, running: usize, log: &mut RaftLog, tables: &mut Tables) {
-    let (is_sharded, all) = (tables.sharded().is_some(), tables.slots());
+    let (is_sharded, all) = (tables.metadata.sharded().is_some(), tables.keys.slots());
     let Some(batch) = session.batches.front() else { return };
     let (context, mut out) = (&batch.requests.context, OutBuf::new());
     let reply = &mut ReplyWriter::new(&mut out, context.style);
@@ -72,7 +72,7 @@ fn answer(session: &mut Session, running: usize, log: &mut RaftLog, tables: &mut
         "records" => records_cursor(args).map(|at| Export::Records { at }),
         _ => snapshot_slots(args).map(|slots| Export::Snapshot { slots }),
     };
-    let lacks_copy = tables.following().standing() == Standing::Copying;
+    let lacks_copy = tables.metadata.following().standing() == Standing::Copying;
     match export {
         Err(error) => error.write(reply),
         Ok(_) if context.style == Style::Plain => reply.error(records::NO_TEXT),
@@ -85,8 +85,9 @@ fn answer(session: &mut Session, running: usize, log: &mut RaftLog, tables: &mut
             reply.error(format_args!("ERR the last slot is {}", all - 1));
         }
         Ok(Export::Records { at }) => {
-            let show =
-                |slot, page, visit: records::Visit<'_>| tables.page(context.db, slot, page, visit);
+            let show = |slot, page, visit: records::Visit<'_>| {
+                tables.keys.page(context.db, slot, page, visit)
+            };
             records::write_page(Vec::new(), (all, at), show, reply);
             if let Some(term) = log.raft.leads() {
                 let confirmation = Confirmation { term, round: Round(0), saw: tables.version() };

@@ -236,7 +236,7 @@ impl Sessions {
 
 /// Whether another shard serves a request of the batch.
 fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: &Tables) -> bool {
-    let Some(shard_state) = tables.sharded() else { return false };
+    let Some(shard_state) = tables.metadata.sharded() else { return false };
     // If a write is in doubt, or the client addresses each shard itself, check only the first request. This shard then
     // executes the batch up to the first request that belongs to another shard, and the rest becomes a new attempt.
     let is_in_order = is_fenced || requests.context.extent == Extent::Shard;
@@ -247,14 +247,15 @@ fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: 
 /// Whether the first request spans several shards, including this one.
 #[cold]
 fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
-    let Some(shard_state) = tables.sharded().filter(|_| !planted(Mutant::SplitsPastFence)) else {
+    let Some(shard_state) = tables.metadata.sharded().filter(|_| !planted(Mutant::SplitsPastFence))
+    else {
         return false;
     };
-    match requests.route(*first, tables.slots()) {
+    match requests.route(*first, tables.keys.slots()) {
         Route::Every | Route::Libraries => true,
         Route::Split => {
             let keys = requests.called(*first).keys_of(requests.args(*first));
-            keys.iter().any(|(key, _)| shard_state.serves(Slot::of(key, tables.slots()).0))
+            keys.iter().any(|(key, _)| shard_state.serves(Slot::of(key, tables.keys.slots()).0))
         }
         Route::Anywhere | Route::CrossSlot | Route::First | Route::Slot(_) => false,
     }

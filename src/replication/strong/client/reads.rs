@@ -20,9 +20,10 @@ const KEY_COST: usize = 64;
 /// Whether the next request of a batch is a KEYS that must run in slices. In a small database it runs like any read.
 pub(crate) fn needs_listing(batch: &Batch, tables: &Tables, limits: &Limits) -> bool {
     batch.class == Class::Keys
-        && tables.sharded().is_none()
-        && tables.following().standing() != Standing::Copying
-        && tables.counts(batch.requests.context.db).keys as usize > limits.reply_slice() / KEY_COST
+        && tables.metadata.sharded().is_none()
+        && tables.metadata.following().standing() != Standing::Copying
+        && tables.keys.counts(batch.requests.context.db).keys as usize
+            > limits.reply_slice() / KEY_COST
 }
 
 /// Runs the batch in `mode`. If this node `leads` a term, the replies then wait for the commit of what they have read.

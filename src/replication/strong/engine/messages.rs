@@ -634,7 +634,7 @@ impl Engine {
     ) {
         self.follow_log(turn);
         if Shard::may_change_shard_state(&self.log, turn.tables)
-            && let Some(shard_state) = change(turn.tables.shard_state())
+            && let Some(shard_state) = change(turn.tables.metadata.shard_state())
         {
             self.propose_shard_state(turn, &shard_state);
         }
@@ -649,11 +649,13 @@ impl Engine {
     ) {
         self.follow_log(turn);
         if Shard::has_committed_shard_state(&self.log, turn.tables)
-            && let Some(shard_state) =
-                review(turn.tables.shard_state(), self.shard.certainty(&self.log, turn.tables))
+            && let Some(shard_state) = review(
+                turn.tables.metadata.shard_state(),
+                self.shard.certainty(&self.log, turn.tables),
+            )
             && let Some(leader) = &mut self.leader
         {
-            leader.moves.start_over(turn.tables.slots());
+            leader.moves.start_over(turn.tables.keys.slots());
             self.propose_shard_state(turn, &shard_state);
         }
     }
@@ -666,7 +668,7 @@ impl Engine {
             return false;
         }
         match Libraries::decode(encoded) {
-            Some(copy) if copy.stamp > turn.tables.libraries().stamp => {
+            Some(copy) if copy.stamp > turn.tables.metadata.libraries().stamp => {
                 self.log.change_silently(turn, |tx| tx.set_libraries(&copy));
                 self.log.propose(turn.tables);
             }
@@ -678,19 +680,20 @@ impl Engine {
 
     /// Whether the last change of the libraries in a leader's tables is committed.
     pub fn has_committed_libraries(&self, tables: &Tables) -> bool {
-        tables.libraries().changed() <= self.log.committed_version()
+        tables.metadata.libraries().changed() <= self.log.committed_version()
             || planted(Mutant::SendsUncommittedLibraries)
     }
 
     fn propose_shard_state(&mut self, turn: &mut Turn<'_>, shard_state: &ShardState) {
         // The stamp of a joining cluster can't be compared with those of the first shard (S12).
-        let joins = shard_state.me != ShardId::FIRST && turn.tables.shard_state().is_none();
-        let has_libraries = turn.tables.libraries().stamp != Version::NONE;
+        let joins =
+            shard_state.me != ShardId::FIRST && turn.tables.metadata.shard_state().is_none();
+        let has_libraries = turn.tables.metadata.libraries().stamp != Version::NONE;
         if joins && has_libraries && !planted(Mutant::KeepsOwnLibraries) {
             tracing::warn!("this cluster becomes a shard, and drops its own libraries");
             self.log.change_silently(turn, |tx| tx.set_libraries(&Libraries::default()));
         }
-        if joins && turn.tables.following().is_on() {
+        if joins && turn.tables.metadata.following().is_on() {
             tracing::warn!("this empty cluster becomes a shard, and stops following its source");
             self.log.change_silently(turn, |tx| tx.stop_following());
         }

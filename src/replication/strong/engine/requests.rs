@@ -229,9 +229,12 @@ impl Engine {
     /// afterwards.
     pub fn evict(&mut self, turn: &mut Turn<'_>, db: StrongDb, key: &[u8]) -> bool {
         self.follow_log(turn);
-        let key = turn.tables.key(key);
-        let is_served =
-            turn.tables.shard_state().is_none_or(|shard_state| shard_state.serves(key.slot.0));
+        let key = turn.tables.keys.key(key);
+        let is_served = turn
+            .tables
+            .metadata
+            .shard_state()
+            .is_none_or(|shard_state| shard_state.serves(key.slot.0));
         let (Some(leader), Some(mode), true) =
             (&mut self.leader, self.log.writing_mode(), is_served)
         else {
@@ -263,7 +266,7 @@ impl Engine {
 
     /// Whether the users in the tables are committed, as those of a snapshot that is being loaded are.
     pub fn has_committed_users(&self, tables: &Tables) -> bool {
-        tables.users().changed <= self.log.committed_version() || !self.log.is_whole()
+        tables.metadata.users().changed <= self.log.committed_version() || !self.log.is_whole()
     }
 
     /// Proposes the changes collected so far as one Raft entry.
@@ -381,7 +384,7 @@ impl Engine {
             if own > 1 && (queued - own).is_multiple_of(PREFETCH_MAX) {
                 // Clients without pipelines have one request each, so their keys are loaded together.
                 let batches = self.sessions.queued_batches();
-                turn.tables.prefetch(
+                turn.tables.keys.prefetch(
                     batches.map(|of| (of.requests.context.db, of.requests.likely_key(of.first))),
                 );
             }
@@ -420,7 +423,7 @@ impl Engine {
             let own = self.subscriptions.own();
             return budget.add(count_subscribers(session, turn, own, lua, &log.limits), 0);
         }
-        if session.is_routed || turn.tables.shard_state().is_some() {
+        if session.is_routed || turn.tables.metadata.shard_state().is_some() {
             let is_unverified = Shard::is_unverified(log, turn.tables);
             if self.sessions.route(client, leads, is_unverified, turn.tables) {
                 return;

@@ -350,7 +350,7 @@ impl Engine {
             deposed.moves.departures.fail();
             deposed.moves.departures.end(&mut self.shard, tables);
         }
-        self.leader = leads.map(|term| Box::new(Leader::new(term, tables.slots())));
+        self.leader = leads.map(|term| Box::new(Leader::new(term, tables.keys.slots())));
         // What all members keep may rest on entries that are about to be undone, or applied again.
         self.sessions.unblock_all(self.log.now);
         self.subscriptions.on_new_term();

@@ -236,7 +236,7 @@ pub(crate) struct SnapshotReader {
 impl SnapshotReader {
     /// Starts loading, and drops all existing keys.
     pub(crate) fn begin(head: Head, tables: &mut Tables) -> Self {
-        tables.keep_undo(false);
+        tables.old_values.keeps_undo = false;
         tables.reset(head.version);
         Self { head, parts: 0, joiner: Joiner::default() }
     }

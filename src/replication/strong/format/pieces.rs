@@ -141,13 +141,15 @@ impl Slices {
     /// Wraps a snapshot that has just been started. Changes that are large by the limit `value_size_max` are split into
     /// pieces.
     pub(crate) fn new(snapshot: SnapshotId, value_size_max: usize, tables: &mut Tables) -> Self {
-        tables.set_large_changes_aside(snapshot, value_size_max);
+        tables.old_values.snapshot(snapshot).set_large_changes_aside(value_size_max);
         Self { snapshot: Some(snapshot), is_read: false, large: None }
     }
 
     /// Leaves out the libraries, which belong to no slot. No slice may have been written yet.
     pub(crate) fn without_libraries(self, tables: &mut Tables) -> Self {
-        self.snapshot.iter().for_each(|snapshot| tables.omit_libraries(*snapshot));
+        self.snapshot
+            .iter()
+            .for_each(|snapshot| tables.old_values.snapshot(*snapshot).omit_libraries());
         self
     }
 
@@ -170,7 +172,8 @@ impl Slices {
             }
         }
         if self.large.as_ref().is_none_or(|large| large.left() == 0) {
-            self.large = tables.take_large_change(snapshot).map(Splitter::new);
+            self.large =
+                tables.old_values.snapshot(snapshot).take_large_change().map(Splitter::new);
         }
         if self.is_read && self.large.is_none() {
             self.abandon(tables);
@@ -271,7 +274,7 @@ mod tests {
         assert!(tables.apply_large(joined));
         let version = Version::from_bits(2);
         tables.apply_at(Change::Expire { db: DB, version, key: b"k", at_ms: Some(9) }, None);
-        let stored = tables.record_of(DB, tables.key(b"k")).unwrap().value.unwrap();
+        let stored = tables.keys.record_of(DB, tables.keys.key(b"k")).unwrap().value.unwrap();
         assert!(stored == value && buffer.contains(&stored.as_ptr()));
     }
 

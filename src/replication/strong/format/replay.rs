@@ -231,7 +231,7 @@ impl Replay {
         for (stream, value) in &self.following {
             tables.apply_at(Change::Following { version: self.version, stream, value }, None);
         }
-        tables.following().clone()
+        tables.metadata.following().clone()
     }
 
     /// Returns the committed users.
@@ -524,7 +524,8 @@ mod tests {
         fn commit(&mut self, at: Position) -> Vec<String> {
             self.log(&Record::Commit(at)).unwrap();
             let name = |key| String::from_utf8_lossy(key).into_owned();
-            let mut keys: Vec<_> = self.1.records().map(|(_, record)| name(record.key)).collect();
+            let mut keys: Vec<_> =
+                self.1.keys.records().map(|(_, record)| name(record.key)).collect();
             keys.sort();
             keys
         }
@@ -571,7 +572,10 @@ mod tests {
         assert_eq!(adopted.commit(at(6, 9)), ["new", "saved"]);
         dropped.append(at(0, 0), 1, put("theirs", 1));
         assert_eq!(dropped.commit(at(1, 1)), ["theirs"]);
-        assert_eq!([&adopted, &dropped].map(|read| read.1.libraries().iter().len()), [1, 0]);
+        assert_eq!(
+            [&adopted, &dropped].map(|read| read.1.metadata.libraries().iter().len()),
+            [1, 0]
+        );
         assert!(!adopted.0.has_gap() && !dropped.0.has_gap());
     }
 

@@ -70,7 +70,7 @@ impl Arrival {
             slots,
             epoch,
             is_released,
-            rearranged: tables.rearranged(),
+            rearranged: tables.keys.rearranged(),
             waiting: VecDeque::new(),
             waiting_size: 0,
             joiner: Joiner::default(),
@@ -105,7 +105,8 @@ impl Arrival {
     /// Returns the result that ends the attempt before its next step, if there is one. `is_full` means that this node
     /// has no room for more keys.
     pub(super) fn check(&self, is_full: bool, tables: &Tables) -> Option<Progress> {
-        let Some(shard_state) = tables.sharded().filter(|_| self.slots.end <= tables.slots())
+        let Some(shard_state) =
+            tables.metadata.sharded().filter(|_| self.slots.end <= tables.keys.slots())
         else {
             return Some(Progress::Refused(Obstacle::Disturbed));
         };
@@ -115,7 +116,7 @@ impl Arrival {
         }
         // The slots may come back before this shard has learned that they had arrived at the other shard.
         let is_own = known().any(|owner| owner.shard == shard_state.me && owner.epoch < self.epoch);
-        let is_flushed = tables.rearranged() != self.rearranged;
+        let is_flushed = tables.keys.rearranged() != self.rearranged;
         if (is_own && !planted(Mutant::ImportsOverReleased))
             || (is_flushed && !planted(Mutant::ImportsOverFlush))
         {
@@ -139,7 +140,7 @@ impl Arrival {
         if let Some(short) = high.checked_sub(high_version(log, turn.tables))
             && !planted(Mutant::KeepsOwnVersions)
         {
-            let shard_state = turn.tables.shard_state()?;
+            let shard_state = turn.tables.metadata.shard_state()?;
             let lift = shard_state.lift.saturating_add(short).saturating_add(1);
             let lifted = ShardState { lift, ..shard_state.clone() };
             // Log the shard state twice, since only the second one gets a lifted version. Without that it would count
@@ -154,7 +155,7 @@ impl Arrival {
             Step::Finish(shard, released) if self.joiner.is_empty() => {
                 let at = log.next_position().index;
                 Succession { from: (shard, released), at }.encode(&mut log.entry);
-                let mut shard_state = turn.tables.shard_state()?.clone();
+                let mut shard_state = turn.tables.metadata.shard_state()?.clone();
                 shard_state
                     .holding
                     .owners
@@ -183,7 +184,7 @@ impl Arrival {
             }
             _ => None,
         };
-        let slots = turn.tables.slots();
+        let slots = turn.tables.keys.slots();
         let is_meant = |change: &Change<'_>| {
             change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0))
         };

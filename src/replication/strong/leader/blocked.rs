@@ -170,7 +170,7 @@ impl BlockedClients {
         if blocked.job.as_ref()?.is_suspended {
             self.queues.touch(&blocked.wait, tables);
             // A suspended command has missed its rechecks and any new shard state.
-            if blocked.recheck_at.is_some() || tables.shard_state().is_some() {
+            if blocked.recheck_at.is_some() || tables.metadata.shard_state().is_some() {
                 self.queues.again.insert(number);
             }
         }

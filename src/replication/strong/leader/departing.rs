@@ -176,7 +176,7 @@ impl Departures {
         throttle: &mut Throttle,
     ) -> Option<Slots> {
         self.scan_entries(log, turn.tables);
-        let (_, shard_state) = turn.tables.logged_shard_state().cloned()?;
+        let (_, shard_state) = turn.tables.metadata.logged_shard_state().cloned()?;
         let is_settled = Shard::may_change_shard_state(log, turn.tables);
         let released = shard_state.holding.released.as_ref();
         match &self.current {
@@ -238,7 +238,7 @@ impl Departures {
             departure.scanned = departure.scanned.next();
             let is_whole = match log.raft.entry(departure.scanned).map(|entry| &entry.payload) {
                 Some(Payload::Data(changes)) => {
-                    departure.on_entry(changes.whole(), tables.slots(), &log.limits)
+                    departure.on_entry(changes.whole(), tables.keys.slots(), &log.limits)
                 }
                 other => other.is_some(),
             };
@@ -401,7 +401,8 @@ impl Departure {
         };
         let open = (self.scanned.next().0..=log.raft.last().index.0).filter_map(changes_of);
         open.chain([&log.entry[..]]).flat_map(Change::all).flatten().any(|change| {
-            change.is_large(log.limits.whole_value_max) && self.has_key_of(&change, tables.slots())
+            change.is_large(log.limits.whole_value_max)
+                && self.has_key_of(&change, tables.keys.slots())
         })
     }
 
@@ -492,12 +493,12 @@ fn next_release(
 /// Returns a short prefix of `slots` for one move. That limits the work that a failed attempt wastes, and the keys that
 /// two shards hold at once.
 fn first_slots(slots: Slots, tables: &Tables) -> Slots {
-    let (keys, bytes) = tables.keys_and_bytes();
-    let last = slots.end.min(slots.start + tables.slots().div_ceil(SLOTS_SHARE));
+    let all = tables.keys.totals();
+    let last = slots.end.min(slots.start + tables.keys.slots().div_ceil(SLOTS_SHARE));
     let (mut end, mut size) = (slots.start, 0);
     while end < last && size < MOVE_SIZE {
-        let count: usize = StrongDb::all().map(|db| tables.slot(db, end).0).sum();
-        (end, size) = (end + 1, size + count as u64 * (bytes / keys.max(1)));
+        let count: usize = StrongDb::all().map(|db| tables.keys.slot(db, end).0).sum();
+        (end, size) = (end + 1, size + count as u64 * (all.bytes / all.keys.max(1)));
     }
     slots.start..end
 }

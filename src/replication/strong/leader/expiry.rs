@@ -32,7 +32,11 @@ impl Expiry {
         let Some(mode) = log.leader_mode() else { return Expired::default() };
         let (now, mut expired) = (turn.now.mono, Expired::default());
         let is_due = self.due_at.take_if(|at| *at <= now).is_some();
-        if is_due && log.takes_writes() && !turn.is_paused && !turn.tables.following().is_on() {
+        if is_due
+            && log.takes_writes()
+            && !turn.is_paused
+            && !turn.tables.metadata.following().is_on()
+        {
             let mut found = Vec::new();
             let is_done = turn.tables.find_expired(turn.now.wall_ms, RECORDS_PER_TURN, &mut found);
             let options = Options {
@@ -54,7 +58,7 @@ impl Expiry {
         }
         let version = turn.tables.version();
         let has_changed = self.checked.replace(version) != Some(version);
-        if self.due_at.is_none() && (is_due || has_changed) && turn.tables.has_expiring() {
+        if self.due_at.is_none() && (is_due || has_changed) && turn.tables.keys.has_expiring() {
             self.due_at = Some(now + PERIOD);
         }
         expired

@@ -152,6 +152,7 @@ impl Moves {
             let slot = self.leftovers.start;
             let is_own = turn
                 .tables
+                .metadata
                 .shard_state()
                 .is_none_or(|own| own.holding.owners.of(slot).shard == own.me);
             let is_arriving = self.arrivals.iter().any(|arrival| arrival.slots.contains(&slot));

@@ -177,13 +177,16 @@ impl Leader {
         shard: &mut Shard,
         has_requests: bool,
     ) -> bool {
-        let Some(&(before, _)) = turn.tables.logged_shard_state() else { return false };
+        let Some(&(before, _)) = turn.tables.metadata.logged_shard_state() else { return false };
         if has_requests {
             self.moves.throttle.on_requests(turn.now.mono);
         }
         self.moves.run(turn, log, shard, &mut self.origins);
-        let has_changed =
-            turn.tables.logged_shard_state().is_some_and(|(version, _)| *version != before);
+        let has_changed = turn
+            .tables
+            .metadata
+            .logged_shard_state()
+            .is_some_and(|(version, _)| *version != before);
         if has_changed {
             self.blocked.on_new_shard_state();
         }

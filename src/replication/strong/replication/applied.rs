@@ -74,7 +74,7 @@ impl Applied {
             if self.leads != leads {
                 self.undo(tables);
                 self.leads = leads;
-                tables.keep_undo(leads.is_some());
+                tables.old_values.keeps_undo = leads.is_some();
             }
             if self.last() >= if leads.is_some() { raft.last().index } else { raft.commit() } {
                 break;

@@ -120,7 +120,7 @@ impl Disk {
     fn restore_backup(&mut self, log: &mut RaftLog, tables: &Tables) {
         let Some(last) = self.backup.take().map(position_of_backup) else { return };
         let _ = log.raft.restore(Record::Snapshot(snapshot_at(last, log)));
-        let import = Import { next_slot: tables.slots(), version_base: 0 };
+        let import = Import { next_slot: tables.keys.slots(), version_base: 0 };
         log.applied = Applied::at(last, tables, import);
     }
 }

@@ -360,7 +360,7 @@ impl RaftLog {
         // records of their keys.
         let (id, shard_state) = self.with_committed(tables, |tables| {
             let id = tables.begin_snapshot();
-            (id, tables.narrow_snapshot(id, slots))
+            (id, tables.old_values.snapshot(id).narrow(slots))
         });
         (self.slices_of(id, tables), shard_state)
     }

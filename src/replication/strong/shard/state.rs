@@ -94,11 +94,11 @@ impl Shard {
 
     /// Whether the last shard state in the log may have been rolled back.
     pub(crate) fn is_unverified(log: &RaftLog, tables: &Tables) -> bool {
-        tables.logged_shard_state().is_some_and(|logged| has_jumped_since(logged, log))
+        tables.metadata.logged_shard_state().is_some_and(|logged| has_jumped_since(logged, log))
     }
 
     pub(crate) fn certainty(&self, log: &RaftLog, tables: &Tables) -> Certainty {
-        let synced = self.synced_in.zip(tables.logged_shard_state());
+        let synced = self.synced_in.zip(tables.metadata.logged_shard_state());
         match synced.and_then(|(term, logged)| age(logged, term, log)) {
             _ if !Self::is_unverified(log, tables) => Certainty::Verified,
             Some(..TERMS_SKIPPED) => Certainty::Synced,
@@ -110,6 +110,7 @@ impl Shard {
     pub(crate) fn has_committed_shard_state(log: &RaftLog, tables: &Tables) -> bool {
         log.writing_mode().is_some()
             && tables
+                .metadata
                 .logged_shard_state()
                 .is_none_or(|(version, _)| *version <= log.committed_version())
     }
@@ -121,12 +122,12 @@ impl Shard {
     /// Catches up with the committed entries, before Raft drops them from memory. Returns whether a new shard state is
     /// committed.
     pub(crate) fn follow(&mut self, log: &RaftLog, tables: &Tables) -> bool {
-        if tables.shard_state().is_none() && self.committed.is_none() && log.is_whole() {
+        if tables.metadata.shard_state().is_none() && self.committed.is_none() && log.is_whole() {
             self.backlog.pass(log.committed().index);
         } else {
             self.backlog.follow(log.now, &log.raft, log.committed().index);
         }
-        let newer = tables.logged_shard_state().filter(|(version, _)| {
+        let newer = tables.metadata.logged_shard_state().filter(|(version, _)| {
             // A follower's tables contain only committed changes, also while they load a snapshot.
             let is_committed = *version <= log.committed_version()
                 || !log.is_whole()
@@ -137,12 +138,13 @@ impl Shard {
             self.committed = newer.cloned();
         }
         // Databases 1 and 2 use the committed shard state, so they wait for it.
-        let is_awaited = tables.shard_state().is_some_and(|shard_state| match &self.committed {
-            // This node is about to take part in the election that makes the versions jump.
-            _ if log.raft.promise().data_loss.awaits_election() => true,
-            Some(committed) => has_jumped_since(committed, log),
-            None => shard_state.is_sharded() && !planted(Mutant::WritesWhileJoining),
-        });
+        let is_awaited =
+            tables.metadata.shard_state().is_some_and(|shard_state| match &self.committed {
+                // This node is about to take part in the election that makes the versions jump.
+                _ if log.raft.promise().data_loss.awaits_election() => true,
+                Some(committed) => has_jumped_since(committed, log),
+                None => shard_state.is_sharded() && !planted(Mutant::WritesWhileJoining),
+            });
         self.was_unverified = Self::is_unverified(log, tables);
         self.is_held = self.was_unverified || is_awaited || self.is_forgotten;
         newer.is_some()
@@ -156,7 +158,7 @@ pub(crate) fn log_shard_state(turn: &mut Turn<'_>, log: &mut RaftLog, shard_stat
 
 /// Returns the high half of the versions that this leader assigns.
 pub(crate) fn high_version(log: &RaftLog, tables: &Tables) -> u64 {
-    let lift = tables.shard_state().map_or(0, |shard_state| shard_state.lift);
+    let lift = tables.metadata.shard_state().map_or(0, |shard_state| shard_state.lift);
     high_half(log.floor(log.raft.term())).saturating_add(lift)
 }
 

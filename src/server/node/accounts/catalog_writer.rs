@@ -174,7 +174,7 @@ impl CatalogWriter<'_> {
     pub(crate) fn catalog_after(&self, last: &Catalog) -> Catalog {
         let mut next = last.clone();
         next.initial = self.accounts.users.initial().rules().into();
-        let logged = &self.tables.users().catalog;
+        let logged = &self.tables.metadata.users().catalog;
         if logged.number > last.users_stamp() {
             next.set_users(logged);
         }

@@ -12,7 +12,7 @@ pub(super) fn building_problem(node: &Node) -> Option<(Kind, String)> {
     let behind =
         tables.indexes().all.iter().filter(|index| index.is_behind() && !index.is_frozen());
     let names = names_of(behind.clone())?;
-    let percent = behind.map(|index| (100.0 * index.progress(tables.slots())) as u32).min()?;
+    let percent = behind.map(|index| (100.0 * index.progress(tables.keys.slots())) as u32).min()?;
     let text = format!(
         "this node is building {names} ({percent} % done), and searches wait for that; wait, or send FT.DROPINDEX"
     );

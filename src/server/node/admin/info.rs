@@ -346,9 +346,9 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
     replication_ids(&node.cluster, text);
     redis_replicas(node, asker, text);
     line(text, format_args!("standing:{}", node.standing().name()));
-    if let Some(source) = node.tables.following().source() {
+    if let Some(source) = node.tables.metadata.following().source() {
         line(text, format_args!("following_source:{source}"));
-        let age_ms = node.tables.following().age_ms(asker.now.wall_ms);
+        let age_ms = node.tables.metadata.following().age_ms(asker.now.wall_ms);
         line(text, format_args!("following_age_ms:{}", age_ms.map_or(-1, i128::from)));
     }
     line(text, format_args!("members:{}", node.members.len()));
@@ -517,7 +517,7 @@ fn log(node: &Node, text: &mut String) {
     let members = &node.members;
     let which = numbering::name(strong.all_are_strong());
     line(text, format_args!("strong_databases:{which}"));
-    if let Some(shard_state) = node.tables.sharded() {
+    if let Some(shard_state) = node.tables.metadata.sharded() {
         line(text, format_args!("shard_id:{}", shard_state.me));
     }
     // If all databases are strong, these two levels have no database number, so the Keyspace section omits them.

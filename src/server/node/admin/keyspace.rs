@@ -20,7 +20,7 @@ pub(super) struct Numbered {
 
 impl Numbered {
     pub(super) fn strong(tables: &Tables, db: StrongDb) -> Self {
-        let counts = tables.counts(db);
+        let counts = tables.keys.counts(db);
         let (number, keys, expiring) = (db.number(), counts.keys, counts.expiring);
         let average_end = counts.ends.checked_div(expiring.into()).unwrap_or(0) as u64;
         let with_deadline = counts.with_deadline;

@@ -95,7 +95,7 @@ pub(crate) fn account(node: &Node) -> Account {
     }
     // At this point `records[0]` counts the keys of all strong databases. Move each count to its own number.
     for (db, at) in StrongDb::all().zip(0..).skip(1) {
-        let keys = databases.strong.counts(db).keys;
+        let keys = databases.strong.keys.counts(db).keys;
         (records[0], records[at]) = (records[0] - keys, records[at] + keys);
     }
     let sum = |count: fn(data::store::Databases<'_>, Db) -> u64| {

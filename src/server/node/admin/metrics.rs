@@ -95,9 +95,9 @@ pub(super) fn metrics(node: &Node, now: Now) -> String {
     let has = |name| (name, u8::from(problems.iter().any(|problem| problem.kind.name() == name)));
     out.begin("problem", "Whether this node has the problem.").by("problem", Kind::NAMES.map(has));
     out.begin("following", "Whether the cluster follows another server, and refuses other writes.")
-        .is(u8::from(node.tables.following().is_on()));
+        .is(u8::from(node.tables.metadata.following().is_on()));
     out.begin("following_age_seconds", "The copy has all writes of its source that are older.")
-        .maybe(node.tables.following().age_ms(now.wall_ms).map(|ms| ms as f64 / 1e3));
+        .maybe(node.tables.metadata.following().age_ms(now.wall_ms).map(|ms| ms as f64 / 1e3));
     request_metrics(node, &mut out);
     cluster_metrics(node, &mut out);
     peer_metrics(node, now, &mut out);

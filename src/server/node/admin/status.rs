@@ -62,7 +62,7 @@ impl Part {
 }
 
 fn age_of_copy(node: &Node, now: Now) -> String {
-    match node.tables.following().age_ms(now.wall_ms) {
+    match node.tables.metadata.following().age_ms(now.wall_ms) {
         Some(ms) => format!("at most {:.1} s old", ms as f64 / 1e3),
         None => "of unknown age".to_owned(),
     }
@@ -70,7 +70,7 @@ fn age_of_copy(node: &Node, now: Now) -> String {
 
 /// Returns the lines about the source, the standbys and the archive.
 fn copies(node: &Node, now: Now) -> Vec<String> {
-    let (following, mut lines) = (node.tables.following(), Vec::new());
+    let (following, mut lines) = (node.tables.metadata.following(), Vec::new());
     if following.epoch() > 0 || node.standing() != Standing::Open {
         lines.push(format!("standing   {}", node.standing().name()));
     }

@@ -165,6 +165,7 @@ impl Eviction {
             Db::STRONG => cache
                 .databases
                 .strong
+                .metadata
                 .shard_state()
                 .is_some_and(|shard_state| !shard_state.serves(slot)),
             _ => cache.moving.is_some_and(|slots| slots.contains(&slot)),
@@ -191,7 +192,7 @@ impl Eviction {
         let databases = cache.databases;
         let rest = match db {
             _ if !is_ours => None,
-            Db::STRONG => databases.strong.page(*strong_db, slot, *page, look),
+            Db::STRONG => databases.strong.keys.page(*strong_db, slot, *page, look),
             _ => databases.store.page(db, Slot(slot), *page, look),
         };
         let round = databases.store.slots() as usize * Db::COUNT;
@@ -201,7 +202,7 @@ impl Eviction {
                 db == Db::STRONG
                     && is_ours
                     && next > strong_db
-                    && databases.strong.counts(*next).keys > 0
+                    && databases.strong.keys.counts(*next).keys > 0
             };
             let next = StrongDb::all().find(has_keys);
             *strong_db = next.unwrap_or_default();
@@ -263,7 +264,7 @@ pub(super) fn spares_a_database(
 /// Whether a database has keys that a policy can evict. The keys of a source that the cluster follows are all kept.
 fn has_evictable(databases: Databases<'_>, db: Db, is_volatile: bool) -> bool {
     let keys = if is_volatile { databases.expiring(db) } else { databases.live(db) };
-    keys > 0 && !(db == Db::STRONG && databases.strong.following().is_on())
+    keys > 0 && !(db == Db::STRONG && databases.strong.metadata.following().is_on())
 }
 
 /// Returns how valuable a record is: lower values are evicted first. Returns `None` if it must not be evicted.

@@ -37,7 +37,7 @@ pub(super) fn has_too_many_tombstones(databases: Databases<'_>, settings: &Setti
 /// The usual limits still decide whether a second copy fits.
 #[inline]
 pub(crate) fn of_strong<'a>(databases: Databases<'_>, settings: &'a Settings) -> Cow<'a, Settings> {
-    let following = databases.strong.following();
+    let following = databases.strong.metadata.following();
     if following.standby_source().is_none() || following.has_two_copies() {
         return Cow::Borrowed(settings);
     }

@@ -314,7 +314,9 @@ pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
 
 /// Whether other shards own all keys of a request in `db`. Those shards then decide whether they have room.
 fn is_for_other_shards(databases: Databases<'_>, db: Db, called: &Spec, args: Args<'_>) -> bool {
-    let Some(ShardState { me, holding, .. }) = databases.strong.sharded() else { return false };
+    let Some(ShardState { me, holding, .. }) = databases.strong.metadata.sharded() else {
+        return false;
+    };
     let owners = if db == Db::STRONG { &holding.owners } else { &holding.levels.owners };
     let is_own = |key| owners.of(Slot::of(key, owners.slots()).0).shard == *me;
     let keys = called.keys_of(args);

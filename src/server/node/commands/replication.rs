@@ -260,7 +260,7 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
         return Err(Fixed(HAS_SHARDS));
     } else if !strong.is_whole() {
         return Err(Fixed(INCOMPLETE));
-    } else if tables.following().standing() == Standing::Copying {
+    } else if tables.metadata.following().standing() == Standing::Copying {
         return Err(Fixed(NO_COPY));
     }
     clients.replicas.attach(call.now.mono, call.link, request, strong);
@@ -295,7 +295,8 @@ pub(super) fn own_role(call: &mut Call<'_>) -> Role {
 }
 
 fn role_in_closed_cluster(node: &Node) -> Role {
-    let source = source_address(node.tables.following()).and_then(|it| Address::parse(it).ok());
+    let source =
+        source_address(node.tables.metadata.following()).and_then(|it| Address::parse(it).ok());
     let (host, port) = source.map_or_else(|| ("?".to_owned(), None), |it| (it.host, it.port));
     let is_linked = node.standing() != Standing::Copying;
     Role::Replica { host, port: port.unwrap_or(0), is_linked }

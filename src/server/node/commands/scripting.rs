@@ -149,7 +149,7 @@ pub(super) fn script_of(
 
 /// Whether this node's libraries have a function of that name with the flag `no-writes`.
 pub(super) fn is_read_only_function(node: &Node, name: &[u8]) -> bool {
-    let found = node.tables.libraries().function(name);
+    let found = node.tables.metadata.libraries().function(name);
     found.is_some_and(|(library, at)| library.functions[at].flags.is_read_only())
 }
 

@@ -36,7 +36,7 @@ impl Node {
     /// Returns the reason why this node must not run after the losses found in its directory, if there is one. Only its
     /// own log tells a shard which slots it owns (S1).
     pub fn objection_to_losses(&self, report: &log::Report) -> Option<&'static str> {
-        let shard_state = self.tables.shard_state();
+        let shard_state = self.tables.metadata.shard_state();
         let is_shard = shard_state
             .map_or_else(|| report.format.is_some_and(Format::has_shards), ShardState::is_sharded);
         (is_shard && self.members.len() == 1 && report.loss == Loss::More)
@@ -98,7 +98,7 @@ impl Node {
             self.note_lost_end();
         }
         self.resume_strong(now, &found);
-        if self.tables.sharded().is_some() {
+        if self.tables.metadata.sharded().is_some() {
             self.expect_shards();
         } else if lost && found.had_shards && !planted(Mutant::ForgetsShards) {
             self.ensure_shards();
@@ -477,7 +477,7 @@ impl Node {
         };
         if !self.strong.all_are_strong() && self.has_keys_of_weaker_levels() {
             Readiness::Never(HAS_WEAKER_KEYS)
-        } else if self.tables.following().standing() == Standing::Copying {
+        } else if self.tables.metadata.following().standing() == Standing::Copying {
             Readiness::Never("this cluster has no complete copy of its source")
         } else if !self.strong.has_all_keys() {
             Readiness::NotYet("this node lacks the data of its cluster")

@@ -355,7 +355,7 @@ impl Node {
             is_clock_wrong: self.replica.wall_clock.is_wrong(),
             quorum: self.members.quorum(),
             is_held_up: self.is_log_full() || self.capacity.disk.is_stalled(),
-            takes_strong: self.strong.takes_writes() && !self.tables.following().is_on(),
+            takes_strong: self.strong.takes_writes() && !self.tables.metadata.following().is_on(),
             moving: self.levels.as_ref().and_then(|levels| levels.moving()),
             takes_quorum: self.votes() && !self.is_crowded(),
         };

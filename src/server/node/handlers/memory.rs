@@ -149,7 +149,7 @@ impl Node {
         let (limit, room, free) = (budget.limit(), budget.room(), budget.free());
         let is_short = free < room / SHORT_PART;
         let queue_max = (free / QUEUES).clamp(room / QUEUE_MIN_PART, room / QUEUE_PART);
-        let has_many_copies = self.tables.saved_size() as u64 > room / 3;
+        let has_many_copies = self.tables.old_values.saved_size() as u64 > room / 3;
         // What the links hold beyond the windows of entries are mostly replies to the reads of followers that lag.
         let windows = self.setup.limits.entries_window * (self.members.len() as u64 - 1);
         let unsent =
@@ -160,7 +160,7 @@ impl Node {
             kept: if is_short || is_input_waiting { 0 } else { room / 8 },
             kept_for_snapshot: if is_short { queue_max } else { room / 4 },
             received: (budget.unused() + self.strong.receiving_size() as u64) / 3,
-            holds_writes: self.tables.has_snapshots()
+            holds_writes: self.tables.old_values.has_snapshots()
                 && (has_many_copies || is_short)
                 && !planted(Mutant::KeepsEveryOldValue),
             holds_attempts: budget.ledger.replies + sent_replies > queue_max,

@@ -100,7 +100,7 @@ impl Node {
             return self.reply(caller.0, caller.1, |reply| reply.error(&error));
         }
         // Other shards count from the entry that adds them until their removal is committed.
-        let mut states = self.tables.shard_state().into_iter().chain(self.shard_state());
+        let mut states = self.tables.metadata.shard_state().into_iter().chain(self.shard_state());
         if self.has_several_shards() || states.any(|own| own.assignment.shards.len() > 1) {
             return self.send_change(now, caller, change);
         }
@@ -122,7 +122,7 @@ impl Node {
     /// Called when the first shard of another cluster wants to add this cluster, but has a different value. Adopts that
     /// value if this cluster is empty and its flag allows it.
     pub(crate) fn consider_numbering(&mut self, now: Now, proposal: Proposal) {
-        let is_empty = self.tables.keys_and_bytes().0 == 0
+        let is_empty = self.tables.keys.totals().keys == 0
             && !self.has_keys_of_weaker_levels()
             && self.strong.committed_shard_state().is_none();
         if is_empty

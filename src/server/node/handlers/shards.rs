@@ -37,7 +37,7 @@ macro_rules! local_status {
             members: &$node.members,
             is_synced: $node.monitoring.observer.settings.synced,
             directory: &$node.directory,
-            keys: $node.tables.keys_and_bytes().0 - $node.tables.staged_keys()
+            keys: $node.tables.keys.totals().keys - $node.tables.keys.staged_keys()
                 + databases.live(Db::QUORUM)
                 + databases.live(Db::EVENTUAL),
             bytes: memory::counted(databases),
@@ -190,7 +190,7 @@ impl Node {
         let Some(mut shards) = self.shards.take() else { return };
         shards.send_crossings(self.members.me(), || self.crossings());
         let (address, shard_state) =
-            (self.members.address(self.members.me()), self.tables.shard_state());
+            (self.members.address(self.members.me()), self.tables.metadata.shard_state());
         self.strong.set_forgotten(shards.is_reminded(now.mono, address, shard_state.is_some()));
         if shards.is_review_due(&self.strong) {
             let own = local_status!(self).own_state(&self.strong);
@@ -252,7 +252,7 @@ impl Node {
     /// Whether the cluster has several shards, so that the leader of the first shard makes all changes to users and
     /// scripts.
     pub(crate) fn has_several_shards(&self) -> bool {
-        self.clients.accounts.catalog().is_some() || self.tables.sharded().is_some()
+        self.clients.accounts.catalog().is_some() || self.tables.metadata.sharded().is_some()
     }
 
     /// Forwards a client's change to the leader of the first shard, which must make it.
@@ -268,7 +268,7 @@ impl Node {
     /// Must run before the turn of the strong databases, and before any other change to the assignment.
     pub(crate) fn log_users(&mut self, now: Now) {
         self.read_changed_users(now);
-        let logged = self.tables.logged_shard_state().map(|(_, shard_state)| shard_state);
+        let logged = self.tables.metadata.logged_shard_state().map(|(_, shard_state)| shard_state);
         let leads =
             |it: &&Arc<ShardState>| it.me == ShardId::FIRST && self.strong.serving_term().is_some();
         let shard_state = logged.filter(leads).cloned();

@@ -165,7 +165,7 @@ impl Node {
     /// Logs what this node knows and the log lacks: users that a disaster has removed from the log, or a reset of the
     /// default user. Must run before the requests of a turn.
     pub(crate) fn complete_logged_users(&mut self, now: Now) {
-        let (copy, logged) = (&self.clients.accounts.logged, self.tables.users());
+        let (copy, logged) = (&self.clients.accounts.logged, self.tables.metadata.users());
         let is_due = logged.catalog.number < copy.stamp() || copy.resets(&logged.catalog);
         if !is_due || !self.strong.takes_writes() {
             return;
@@ -188,7 +188,7 @@ impl Node {
     pub(crate) fn log_user_queries(&mut self, now: Now, catalog: &Catalog) {
         while let Some((query, edit)) = self.shards.as_mut().and_then(|it| it.poll_user_query()) {
             let request = self.user_request(now, edit);
-            let is_ready = self.tables.users().catalog.number > 0
+            let is_ready = self.tables.metadata.users().catalog.number > 0
                 || catalog_writer!(self, now).has_all_of(catalog);
             let mut result = None;
             if is_ready {
@@ -214,7 +214,7 @@ impl Node {
     #[inline]
     pub(crate) fn follow_committed_users(&mut self, now: Now) {
         let (tables, own) = (&self.tables, self.clients.accounts.logged.stamp());
-        let logged = &tables.users().catalog;
+        let logged = &tables.metadata.users().catalog;
         if (own == 0 && logged.number == 0) || !self.votes() {
             return;
         }
@@ -326,7 +326,7 @@ impl Node {
         if self.clients.accounts.catalog().is_some() {
             self.clients.accounts.declared_events = None;
         } else if self.votes() && !self.monitoring.observer.is_catching_up {
-            let is_standby = self.standby.copies(self.tables.following());
+            let is_standby = self.standby.copies(self.tables.metadata.following());
             catalog_writer!(self, now).declare_events(is_standby);
         }
     }
@@ -335,7 +335,7 @@ impl Node {
     /// [`Node::complete_logged_users`], and before the requests of a turn.
     pub(crate) fn follow_acl_files(&mut self, now: Now) {
         self.read_changed_users(now);
-        let following = self.tables.following();
+        let following = self.tables.metadata.following();
         // A cluster can become a standby only while it is unused.
         let may_log = !self.standby.is_pending(following);
         if following.standby_source().is_some() {
@@ -384,7 +384,7 @@ impl Node {
     fn log_acl_files(&mut self, now: Now) {
         let Some(term) = self.raft().leads() else { return };
         let (accounts, store) = (&self.clients.accounts, &self.replica.store);
-        let stamp = self.tables.users().catalog.number;
+        let stamp = self.tables.metadata.users().catalog.number;
         let is_ready = || {
             self.strong.is_serving()
                 && self.strong.takes_writes()
@@ -396,7 +396,7 @@ impl Node {
         }
         let users = match stamp {
             0 => Arc::new(accounts.unlogged_users(store)),
-            _ => Arc::clone(&self.tables.users().catalog),
+            _ => Arc::clone(&self.tables.metadata.users().catalog),
         };
         let mut history = FileHistory::of(&users);
         let mut next = acl_file::read_reports(&mut history, &self.members, store);
@@ -404,7 +404,7 @@ impl Node {
             history.on_loaded(file.digest());
             next = Some((self.members.me(), file));
         }
-        let next = next.filter(|_| self.tables.following().standby_source().is_none());
+        let next = next.filter(|_| self.tables.metadata.following().standby_source().is_none());
         self.clients.accounts.acl_files.checked = Some((term.0, stamp));
         if history == FileHistory::of(&users) && next.is_none() {
             return;
@@ -431,7 +431,10 @@ impl Node {
         });
         self.clients.accounts.acl_files.checked = None;
         if let (Some(_), Some((member, _))) = (logged.flatten(), &next) {
-            self.clients.accounts.acl_files.on_replaced(self.tables.users().catalog.number);
+            self.clients
+                .accounts
+                .acl_files
+                .on_replaced(self.tables.metadata.users().catalog.number);
             tracing::info!(member = self.members.name(*member), changed, "applying the ACL file");
         }
         acl_file::delete_reports_of_former_members(

@@ -166,7 +166,7 @@ impl Replica {
         let options =
             FileOptions { dialect, only_libraries: is_filtered, created_ms: now.wall_ms, position };
         if self.handshake.omits_libraries {
-            tables.omit_libraries(snapshot);
+            tables.old_values.snapshot(snapshot).omit_libraries();
         }
         let writer = RdbWriter::new(snapshot, options, tables);
         if let Some(backlog) = backlog {

@@ -236,7 +236,7 @@ impl Shards {
             Question::Keepalive => self.greet_origin(origin, is_own),
             Question::Ping => self.origins.on_ping(origin),
             Question::Invite { id: ShardId::FIRST, assignment } => {
-                self.on_reminder(now, assignment, tables.shard_state())
+                self.on_reminder(now, assignment, tables.metadata.shard_state())
             }
             Question::Invite { id, assignment } => {
                 (self.invited, self.needs_update) = (Some((id, assignment)), true)

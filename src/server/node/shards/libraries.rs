@@ -57,7 +57,7 @@ impl LibrarySync {
         }
         // The tables of a leader also contain its uncommitted changes.
         if !self.waiting.is_empty() && stamps.logged == stamps.committed {
-            let copy = Answer::Libraries(tables.libraries().encode());
+            let copy = Answer::Libraries(tables.metadata.libraries().encode());
             for origin in std::mem::take(&mut self.waiting) {
                 origins.send(origin, &copy);
             }
@@ -66,11 +66,16 @@ impl LibrarySync {
 
     /// Returns the stamps of this shard, if this node leads it and the libraries have ever changed.
     fn own_stamps(&self, strong: &Engine, tables: &Tables) -> Option<Stamps> {
-        let logged = Some(tables.libraries().stamp).filter(|stamp| *stamp != Version::NONE)?;
+        let logged =
+            Some(tables.metadata.libraries().stamp).filter(|stamp| *stamp != Version::NONE)?;
         strong.serving_term().and_then(|_| strong.committed_shard_state())?;
         let is_committed = strong.has_committed_libraries(tables);
         let committed = if is_committed { logged } else { self.reported.committed };
-        Some(Stamps { logged, committed, assignment: tables.shard_state()?.assignment.number })
+        Some(Stamps {
+            logged,
+            committed,
+            assignment: tables.metadata.shard_state()?.assignment.number,
+        })
     }
 }
 
@@ -86,8 +91,8 @@ impl LibrarySync {
 
     /// Whether [`LibrarySync::catch_up`] has anything to do.
     pub(super) fn is_behind(&mut self, strong: &Engine, tables: &Tables) -> bool {
-        let is_behind = tables.libraries().stamp < self.latest
-            && tables.shard_state().is_some()
+        let is_behind = tables.metadata.libraries().stamp < self.latest
+            && tables.metadata.shard_state().is_some()
             && strong.serving_term().is_some();
         if !is_behind {
             (self.asked, self.received) = (None, None);
@@ -109,7 +114,7 @@ impl LibrarySync {
         if is_awaited || self.received.is_some() {
             return false;
         }
-        let own = turn.tables.libraries().stamp;
+        let own = turn.tables.metadata.libraries().stamp;
         let reachable = shard_links.iter().filter(|(_, shard_link)| shard_link.term().is_some());
         let source = reachable
             .map(|(shard, shard_link)| (shard_link.stamps.committed, Reverse(*shard)))

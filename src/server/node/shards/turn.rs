@@ -97,10 +97,10 @@ impl Shards {
             own,
             survey: &self.survey,
             in_reach,
-            users_stamp: turn.tables.users().catalog.number,
+            users_stamp: turn.tables.metadata.users().catalog.number,
         };
-        let (slots, mut invited) = (turn.tables.slots(), Vec::new());
-        let (libraries, mut to_renumber) = (turn.tables.libraries().stamp, Vec::new());
+        let (slots, mut invited) = (turn.tables.keys.slots(), Vec::new());
+        let (libraries, mut to_renumber) = (turn.tables.metadata.libraries().stamp, Vec::new());
         let may_join = |(_, assignment): &(ShardId, TargetAssignment)| {
             own.keys == 0
                 && !own.role.lacks_users

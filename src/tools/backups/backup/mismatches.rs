@@ -79,7 +79,9 @@ impl MismatchCounter {
     fn len_of(&mut self, record: Record<'_>) -> Option<usize> {
         let (db, tables) = (StrongDb::FIRST, &mut self.scratch);
         tables.apply_at(Change::Put { db, record: Record { key: b"", ..record } }, None);
-        Some(tables.collection(db, tables.find(db, tables.key(b""))?)?.elements.len())
+        Some(
+            tables.keys.collection(db, tables.keys.find(db, tables.keys.key(b""))?)?.elements.len(),
+        )
     }
 }
 
@@ -102,7 +104,7 @@ mod tests {
             let (key, source) = (&[rng.below(3) as u8], &[rng.below(3) as u8]);
             let (version, is_stale) = (Version::from_bits(step), rng.below(10) == 0);
             let base = |db, key| {
-                let current = tables.get(db, key).filter(|_| !is_stale);
+                let current = tables.keys.get(db, key).filter(|_| !is_stale);
                 Base::of(current.map_or(Version::NONE, |current| current.version))
             };
             let (mut edit, rank) = (Edit::new(), rng.below(4) as usize);

@@ -195,14 +195,14 @@ impl<'a> Replayer<'a> {
                     self.sinks.iter_mut().try_for_each(|sinks| sinks.change(change))?;
                 }
             }
-            while self.tables.has_garbage() {
-                self.tables.free_garbage();
+            while !self.tables.old_values.garbage.is_empty() {
+                self.tables.old_values.garbage.free_some();
             }
             if let Some((_, key)) = change.key().filter(|_| !self.is_mixed) {
                 let group = self.groups.of(key);
                 self.is_mixed = *self.first_group.get_or_insert(group) != group;
             }
-            let is_full = self.is_mixed && self.tables.keys_and_bytes().1 > self.memory_max;
+            let is_full = self.is_mixed && self.tables.keys.totals().bytes > self.memory_max;
             return if is_full { self.spill() } else { Ok(()) };
         }
         let mut encoded = Vec::new();
@@ -234,7 +234,7 @@ impl<'a> Replayer<'a> {
         };
         let skipped = tables.skipped();
         tables.apply_at(change, None);
-        match tables.get(db, key) {
+        match tables.keys.get(db, key) {
             Some(record) => unfold(tables, (db, record), |change| sinks.change(change))?,
             None if tables.skipped() == skipped => sinks.change(deletion)?,
             None => {}
@@ -324,7 +324,7 @@ impl<'a> Replayer<'a> {
                 })?;
             self.mismatches += skipped;
         }
-        tables.records().try_for_each(|key| unfold(&tables, key, |change| self.change(change)))
+        tables.keys.records().try_for_each(|key| unfold(&tables, key, |change| self.change(change)))
     }
 
     /// Passes the final state of each key to `visit`. For the progress, these keys are the fraction `share` of all, and
@@ -342,9 +342,11 @@ impl<'a> Replayer<'a> {
             mismatches += sinks.drain(strong, done, 0.0, visit)?;
         }
         tables
+            .keys
             .records()
             .try_for_each(|(db, record)| visit(FinalState::Strong(&tables, db, record), done))?;
-        let keeps_old = |key| strong.keeps_old(key) && tables.get(StrongDb::FIRST, key).is_none();
+        let keeps_old =
+            |key| strong.keeps_old(key) && tables.keys.get(StrongDb::FIRST, key).is_none();
         records(&store)
             .filter(|record| record.version > flushed[record.db.index()])
             .filter(|record| record.db != Db::STRONG || keeps_old(record.key))
@@ -455,7 +457,7 @@ fn unfold(
     mut visit: impl FnMut(Change<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut visited = Ok(());
-    tables.unfold(db, record, |change| {
+    tables.keys.unfold(db, record, |change| {
         if visited.is_ok() {
             visited = visit(change);
         }
@@ -563,7 +565,7 @@ mod tests {
                 };
                 tables.apply_at(change, None);
                 replayer.change(change).unwrap();
-                assert!(replayer.tables.counts(db).bytes <= memory_max);
+                assert!(replayer.tables.keys.counts(db).bytes <= memory_max);
             }
             let (mut reader, version) = (BackupReader::default(), tables.version());
             let mut check_and_remove = |entry: Entry<'_>, _| {
@@ -572,7 +574,7 @@ mod tests {
                     && let Piece::Keys(keys) = reader.take(part).unwrap()
                 {
                     for (db, record) in keys.iter() {
-                        assert_eq!(tables.get(db, record.key), Some(record));
+                        assert_eq!(tables.keys.get(db, record.key), Some(record));
                         tables.apply_at(Change::Delete { db, version, key: record.key }, None);
                     }
                 }
@@ -581,7 +583,7 @@ mod tests {
             replayer
                 .finish(StrongFormat::Snapshot(version), &|_, _| true, &mut check_and_remove)
                 .unwrap();
-            assert_eq!((tables.keys_and_bytes(), reader.finish()), ((0, 0), Ok(())));
+            assert_eq!((tables.keys.totals(), reader.finish()), (Default::default(), Ok(())));
         }
     }
 
@@ -613,7 +615,7 @@ mod tests {
                 };
                 let change = match (
                     rng.below(200),
-                    tables.get(db, key).map(|stored| Base::of(stored.version)),
+                    tables.keys.get(db, key).map(|stored| Base::of(stored.version)),
                 ) {
                     (0, _) if db != other => Change::Swap { db, version, other },
                     (1..5, _) => Change::Delete { db, version, key },
@@ -683,12 +685,12 @@ mod tests {
                 tables.apply_at(change, None);
                 replayer.change(change).unwrap();
             }
-            let mut left = tables.keys_and_bytes().0;
+            let mut left = tables.keys.totals().keys;
             let mut check = |state: FinalState<'_>, _| {
                 let FinalState::Strong(held, db, record) = state else { panic!("not strong") };
-                assert_eq!(tables.get(db, record.key), Some(record));
+                assert_eq!(tables.keys.get(db, record.key), Some(record));
                 // One name may be in both databases.
-                assert!(held.keys_and_bytes().1 <= memory_max.max(5000));
+                assert!(held.keys.totals().bytes <= memory_max.max(5000));
                 left -= 1;
                 Ok(())
             };

@@ -52,9 +52,11 @@ impl KeyAssembler {
 }
 
 fn drain(tables: &mut Tables, visit: &mut Visit<'_>) -> Result<(), Failure> {
-    let Some((db, record)) = tables.records().next() else { return Ok(()) };
-    let stored =
-        tables.find(db, tables.key(record.key)).and_then(|found| tables.collection(db, found));
+    let Some((db, record)) = tables.keys.records().next() else { return Ok(()) };
+    let stored = tables
+        .keys
+        .find(db, tables.keys.key(record.key))
+        .and_then(|found| tables.keys.collection(db, found));
     let has_content = |value: &Value| value.count() > 0 || matches!(value, Value::Stream(_));
     match stored.filter(|stored| !stored.elements.is_empty()).map(value_of).filter(has_content) {
         Some(value) => visit(Destination::Numbered(db.number()), record, Some(&value))?,
@@ -63,8 +65,8 @@ fn drain(tables: &mut Tables, visit: &mut Visit<'_>) -> Result<(), Failure> {
     }
     let (key, version) = (record.key.to_vec(), record.version);
     tables.apply_at(Change::Delete { db, version, key: &key }, None);
-    while tables.has_garbage() {
-        tables.free_garbage();
+    while !tables.old_values.garbage.is_empty() {
+        tables.old_values.garbage.free_some();
     }
     Ok(())
 }

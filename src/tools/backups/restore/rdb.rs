@@ -119,7 +119,7 @@ impl Conversion<'_> {
     fn key_of<'k>(&self, state: FinalState<'k>) -> Option<WholeKey<'k>> {
         Some(match state {
             FinalState::Strong(tables, db, record) => {
-                WholeKey { db: self.route_of_strong(db)?, ..tables.whole(db, record) }
+                WholeKey { db: self.route_of_strong(db)?, ..tables.keys.whole(db, record) }
             }
             FinalState::Record(record) => {
                 let db = self.route_of_level(record.db).filter(|_| record.value.is_some())?;

@@ -86,7 +86,7 @@ impl Administrator {
 
     /// Returns a user whose acknowledged change is not in the tables of a first shard.
     pub(super) fn lost_change(&self, tables: &Tables) -> Option<&String> {
-        let exists = |user: &str| tables.users().catalog.value(user.as_bytes()).is_some();
+        let exists = |user: &str| tables.metadata.users().catalog.value(user.as_bytes()).is_some();
         let lost = self.acknowledged.iter().find(|(user, change)| exists(user) != change.creates);
         lost.map(|(user, _)| user)
     }

@@ -59,8 +59,9 @@ impl Copies {
             if std::mem::replace(&mut self.seen[id], progress) == progress {
                 continue;
             }
-            let is_copy = world.case.is_of_target(id) || tables.following().epoch() > 0;
-            let is_promoted = tables.following().epoch() > 0 && !tables.following().is_on();
+            let is_copy = world.case.is_of_target(id) || tables.metadata.following().epoch() > 0;
+            let is_promoted =
+                tables.metadata.following().epoch() > 0 && !tables.metadata.following().is_on();
             if !is_copy || is_promoted {
                 for (number, writer) in owned(writers, tables) {
                     self.states
@@ -96,8 +97,11 @@ impl Copies {
     ) -> Result<(), Failure> {
         let (tables, cluster) = (node.tables(), id / case.cluster_size());
         let Some(applied) = node.raft_applied() else { return Ok(()) };
-        let (staged, main): (Vec<_>, Vec<_>) =
-            tables.following().positions().partition(|(stream, _)| stream.starts_with(b"new:"));
+        let (staged, main): (Vec<_>, Vec<_>) = tables
+            .metadata
+            .following()
+            .positions()
+            .partition(|(stream, _)| stream.starts_with(b"new:"));
         let is_copying = main.iter().any(|(_, position)| position.starts_with(b"copy:"));
         let is_complete = !main.is_empty() && !is_copying;
         // The tables of a leader also have the changes that are not committed.
@@ -105,7 +109,7 @@ impl Copies {
             self.complete_at.entry(cluster).or_insert(applied.index);
         }
         // A demoted cluster keeps its own keys until it has a copy.
-        let was_complete = tables.following().epoch() > 1
+        let was_complete = tables.metadata.following().epoch() > 1
             || self.complete_at.get(&cluster).is_some_and(|at| applied.index >= *at);
         if !is_complete && !was_complete {
             return Ok(());
@@ -115,7 +119,7 @@ impl Copies {
         self.checked.extend((!staged.is_empty()).then_some("runs with a staged copy"));
         for (number, writer) in owned(writers, tables) {
             let (step, tag) = (writer.step_in(tables), &writer.tag);
-            if !tables.following().is_on() {
+            if !tables.metadata.following().is_on() {
                 self.opened_with.insert(number, step);
             }
             let problem = match self.states.get(&(number, step)) {
@@ -143,7 +147,7 @@ impl Copies {
         tables: &Tables,
         writers: &[Writer<'_>],
     ) -> Result<(), Failure> {
-        let Some(synced_ms) = tables.following().synced_ms() else { return Ok(()) };
+        let Some(synced_ms) = tables.metadata.following().synced_ms() else { return Ok(()) };
         self.checked.insert("runs with a copy of known age");
         let time = earliest_time(case, case.side_of(id), synced_ms);
         for (_, writer) in owned(writers, tables) {
@@ -186,15 +190,15 @@ pub(super) fn stale_node(world: &World<'_>, side: Side) -> Option<usize> {
     let tables = |id| Some(world.node(id)?.tables());
     let is_cut_over = |it: &Tables| {
         it.features.has(Feature::Following)
-            && !it.following().is_on()
-            && it.following().epoch() == 0
+            && !it.metadata.following().is_on()
+            && it.metadata.following().epoch() == 0
     };
     if nodes.clone().filter_map(tables).any(is_cut_over) {
         return None;
     }
     let now_ms = nodes.clone().map(|id| world.now(id).wall_ms).min()?;
     nodes.find(|id| {
-        tables(*id).and_then(|it| it.following().synced_ms()) < Some(now_ms - AGE_MAX_MS)
+        tables(*id).and_then(|it| it.metadata.following().synced_ms()) < Some(now_ms - AGE_MAX_MS)
     })
 }
 
@@ -208,24 +212,24 @@ pub(super) fn unequal(world: &World<'_>, open: Side) -> Option<String> {
         };
         let (tables, side) = (leader.tables(), world.case.side_of(first));
         // A late fence may reach a shard that has been removed since.
-        if side == open && tables.following().is_on() && has_slots(world, first) {
+        if side == open && tables.metadata.following().is_on() && has_slots(world, first) {
             return Some(format!("the cluster of n{first} still follows"));
         }
         let keys = &mut sides[side as usize];
-        if tables.following().epoch() > 0 {
+        if tables.metadata.following().epoch() > 0 {
             // As in Redis, the rule `reset` adds this flag, which has no effect.
             let rules =
                 |line: &Vec<u8>| line.escape_ascii().to_string().replace(" sanitize-payload", "");
             keys.extend(leader.users().iter().map(|line| (rules(line), 0)));
         }
         for (db, record) in
-            tables.records().filter(|(_, it)| !it.is_collection && it.expires_at_ms.is_none())
+            tables.keys.records().filter(|(_, it)| !it.is_collection && it.expires_at_ms.is_none())
         {
             let name = format!("{} in database {}", record.key.escape_ascii(), db.number());
             keys.insert(name, digest_of_key(tables, db, record));
         }
         keys.entry("the number of libraries".to_owned())
-            .or_insert_with(|| tables.libraries().iter().count() as u128);
+            .or_insert_with(|| tables.metadata.libraries().iter().count() as u128);
     }
     difference(&sides[0], &sides[1]).map(|key| format!("source and target differ in {key}"))
 }
@@ -247,7 +251,7 @@ fn earliest_time(case: &Case, side: Side, wall_ms: u64) -> u64 {
 /// Whether a node is in the first cluster of its side, or in a shard that serves slots.
 pub(super) fn has_slots(world: &World<'_>, id: usize) -> bool {
     let first = world.case.nodes_of(world.case.side_of(id)).start;
-    let shard_state = world.node(id).and_then(|node| node.tables().shard_state());
+    let shard_state = world.node(id).and_then(|node| node.tables().metadata.shard_state());
     world.case.cluster_of(first).contains(&id)
         || shard_state.is_some_and(|own| !own.served().is_empty())
 }
@@ -258,14 +262,14 @@ pub(super) fn owned<'w, 'a>(
     tables: &Tables,
 ) -> impl Iterator<Item = (usize, &'w Writer<'a>)> {
     let owns = move |slot| {
-        tables.shard_state().is_none_or(|own| own.holding.owners.of(slot).shard == own.me)
+        tables.metadata.shard_state().is_none_or(|own| own.holding.owners.of(slot).shard == own.me)
     };
     writers.iter().enumerate().filter(move |(_, writer)| owns(writer.slot))
 }
 
 fn keys_of(writer: &Writer<'_>, tables: &Tables) -> Keys {
     let mut keys = Keys::new();
-    tables.page(writer.db, writer.slot, Default::default(), |record| {
+    tables.keys.page(writer.db, writer.slot, Default::default(), |record| {
         let name = String::from_utf8_lossy(record.key);
         if name.starts_with(&writer.tag) && !name.ends_with(EXPIRING) {
             keys.insert(name.into_owned(), digest_of_key(tables, writer.db, record));

@@ -39,7 +39,7 @@ impl Roles {
             let Some(node) = world.node(id) else { continue };
             let (applied, tables) = (node.raft_applied().map(|it| it.index), node.tables());
             self.applied[id / size] = self.applied[id / size].max(applied);
-            if applied.is_some() && !tables.following().is_on() && has_slots(world, id) {
+            if applied.is_some() && !tables.metadata.following().is_on() && has_slots(world, id) {
                 let highest = &mut self.versions[world.case.side_of(id) as usize];
                 *highest = Some(tables.version()).max(*highest);
             }
@@ -55,7 +55,7 @@ impl Roles {
         // The target is open before it becomes a standby, but has no clients.
         let open_node = |side| {
             self.current(world, side).find(|(_, tables)| {
-                let following = tables.following();
+                let following = tables.metadata.following();
                 !following.is_on() && (side == Side::Source || following.epoch() > 0)
             })
         };
@@ -71,7 +71,7 @@ impl Roles {
         let Some(side) = self.promoted else { return Ok(()) };
         let first_shard = world.case.cluster_of(world.case.nodes_of(side).start);
         for (id, tables) in self.current(world, side) {
-            if let Some(source) = tables.following().source() {
+            if let Some(source) = tables.metadata.following().source() {
                 return Err(wrong(&format!("n{id} was promoted, and follows {source}")));
             }
             owned(writers, tables).try_for_each(|(_, it)| self.check_writes(side, tables, it))?;
@@ -93,7 +93,7 @@ impl Roles {
                 // The tables of a leader also have the changes that are not committed.
                 let is_committed = node.raft().leads().is_none()
                     || node.raft_applied() == Some(node.raft().last());
-                is_committed && node.tables().following().is_on()
+                is_committed && node.tables().metadata.following().is_on()
             })
         })
     }

@@ -63,7 +63,7 @@ impl Visitor {
 }
 
 fn following<'w>(world: &'w World<'_>, id: usize) -> Option<&'w Following> {
-    Some(world.node(id)?.tables().following())
+    Some(world.node(id)?.tables().metadata.following())
 }
 
 /// A node without a complete copy must name that. So must one that is open beside its open source.

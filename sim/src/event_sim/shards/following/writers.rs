@@ -111,7 +111,7 @@ impl<'a> Writer<'a> {
 
     /// Returns the value of the counter in `tables`, which is 0 if it is missing.
     pub(super) fn step_in(&self, tables: &Tables) -> u64 {
-        let record = tables.get(self.db, self.counter.as_bytes());
+        let record = tables.keys.get(self.db, self.counter.as_bytes());
         record.and_then(|record| integer(record.value?)).unwrap_or(0) as u64
     }
 
@@ -121,7 +121,7 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn version_in(&self, tables: &Tables) -> Option<Version> {
-        tables.get(self.db, self.counter.as_bytes()).map(|record| record.version)
+        tables.keys.get(self.db, self.counter.as_bytes()).map(|record| record.version)
     }
 
     pub(super) fn has_repeated_step(&self) -> bool {

@@ -146,8 +146,10 @@ fn shard_state<'w>(world: &'w World<'_>, node: usize) -> Option<&'w ShardState> 
 }
 
 fn logged_ids(world: &World<'_>, node: usize) -> Vec<Id> {
-    let logged =
-        world.case.cluster_of(node).filter_map(|id| world.node(id)?.tables().shard_state());
+    let logged = world
+        .case
+        .cluster_of(node)
+        .filter_map(|id| world.node(id)?.tables().metadata.shard_state());
     logged.map(|own| (own.assignment.cluster, own.me)).collect()
 }
 

@@ -80,8 +80,8 @@ pub(crate) fn select<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWrite
 pub(crate) fn dbsize<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let db = tx.db;
     let (shown, tables) = (tx.shown_slots(), tx.tables());
-    let of_some = |slots: SlotSet| slots.iter().map(|slot| tables.slot(db, slot).0).sum();
-    count(shown.map_or_else(|| tables.counts(db).keys as usize, of_some), reply)
+    let of_some = |slots: SlotSet| slots.iter().map(|slot| tables.keys.slot(db, slot).0).sum();
+    count(shown.map_or_else(|| tables.keys.counts(db).keys as usize, of_some), reply)
 }
 
 pub(crate) fn flushdb<'a>(

@@ -164,7 +164,7 @@ fn begin_copy(
 pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     server::memory_usage_key(args)?;
     let (key, db) = (key(tx, args, 2)?, tx.db);
-    let record = tx.meet(key).is_some().then(|| tx.tables().get(db, key.bytes)).flatten();
+    let record = tx.meet(key).is_some().then(|| tx.tables().keys.get(db, key.bytes)).flatten();
     match record {
         Some(record) => reply.integer(stored_size(&record) as i64 + RECORD_COST as i64),
         None => reply.null(),
@@ -222,19 +222,19 @@ fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
 
 /// Iterates over the slots from `from` on that have keys.
 fn occupied_slots(tables: &Tables, db: StrongDb, from: u32) -> impl Iterator<Item = u32> {
-    let next = move |slot: &u32| tables.occupied_slot(db, slot + 1);
-    std::iter::successors(tables.occupied_slot(db, from), next)
+    let next = move |slot: &u32| tables.keys.occupied_slot(db, slot + 1);
+    std::iter::successors(tables.keys.occupied_slot(db, from), next)
 }
 
 pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (is_shown, db, pattern) = (viewer(tx), tx.db, word(args, 1));
-    let keys = tx.tables().counts(db).keys as usize;
+    let keys = tx.tables().keys.counts(db).keys as usize;
     tx.charge(keys, 0);
     let (meter, size_max) = (&tx.meter, tx.limits.reply_size_max);
     let (has_slot, tables, mut found, mut count) =
         (shown_slots(tx), tx.peek_tables(), OutBuf::new(), 0);
     for slot in occupied_slots(tables, db, 0).filter(|slot| has_slot(*slot)) {
-        tables.page(db, slot, PageCursor::default(), |record| {
+        tables.keys.page(db, slot, PageCursor::default(), |record| {
             if is_shown(&record) && glob::matches_metered(pattern, record.key, meter) {
                 ReplyWriter::new(&mut found, reply.style()).key(record.key);
                 count += 1;
@@ -253,7 +253,7 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let server::ScanOptions { cursor, pattern, count, kind } = server::scan_options(args)?;
     let (is_shown, db, size_max) = (viewer(tx), tx.db, tx.limits.reply_size_max);
-    let (shown, slots, cursor) = (tx.shown_slots(), tx.tables().slots(), ScanCursor(cursor));
+    let (shown, slots, cursor) = (tx.shown_slots(), tx.tables().keys.slots(), ScanCursor(cursor));
     // If the request was routed here by its cursor, the scan stops at the first slot of another shard, so that the next
     // cursor leads to that shard.
     let own = shown.as_ref().filter(|_| tx.scope.slot.is_some() && !tx.scope.speaks_cluster);
@@ -297,11 +297,11 @@ impl ScanSource for ScannedSlots<'_> {
     }
 
     fn slot(&self, slot: u32) -> (usize, u64) {
-        self.tables.slot(self.db, slot)
+        self.tables.keys.slot(self.db, slot)
     }
 
     fn read(&self, slot: u32, visit: impl FnMut(Record<'_>) -> bool) {
-        self.tables.page(self.db, slot, PageCursor::default(), visit);
+        self.tables.keys.page(self.db, slot, PageCursor::default(), visit);
     }
 }
 
@@ -309,11 +309,11 @@ impl ScanSource for ScannedSlots<'_> {
 /// gets such a key, and searches for one if they are rare.
 pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (is_shown, has_slot, db) = (viewer(tx), shown_slots(tx), tx.db);
-    let keys = tx.tables().counts(db).keys as usize;
+    let keys = tx.tables().keys.counts(db).keys as usize;
     for _ in 0..DRAWS_MIN + keys.min(TRIED_MAX) / KEYS_PER_DRAW {
         tx.charge(1, 0);
         let bits = tx.rng.bits();
-        let Some((slot, record)) = tx.tables().draw(db, bits) else { break };
+        let Some((slot, record)) = tx.tables().keys.draw(db, bits) else { break };
         if has_slot(slot) && is_shown(&record) {
             reply.key(record.key);
             return Ok(());
@@ -321,10 +321,10 @@ pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) 
     }
     // The search may end early, so it starts at a random slot. The key with the lowest random hash wins.
     let (seed, tables) = (tx.rng.bits(), tx.tables());
-    let (first, mut chosen, mut tried) = (seed as u32 % tables.slots(), None, 0);
+    let (first, mut chosen, mut tried) = (seed as u32 % tables.keys.slots(), None, 0);
     let before = occupied_slots(tables, db, 0).take_while(|slot| *slot < first);
     for slot in occupied_slots(tables, db, first).chain(before).filter(|slot| has_slot(*slot)) {
-        let rest = tables.page(db, slot, PageCursor::default(), |record| {
+        let rest = tables.keys.page(db, slot, PageCursor::default(), |record| {
             tried += 1;
             if is_shown(&record) {
                 let hash = xxh3_64_with_seed(record.key, seed);

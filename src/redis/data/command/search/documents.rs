@@ -40,7 +40,7 @@ pub(super) fn next_expiry(tables: &Tables, record: Record<'_>, wall_ms: u64) -> 
     let of_fields = match deadline_of(&record) {
         // The leader has not logged the next deadline yet.
         Some(deadline) if deadline <= wall_ms => {
-            let hash = tables.whole(StrongDb::FIRST, record).collection?;
+            let hash = tables.keys.whole(StrongDb::FIRST, record).collection?;
             let fields = hashes::fields(without_expired_fields(hash, wall_ms));
             fields.filter_map(|field| field.expires_at_ms).min()
         }

@@ -132,10 +132,10 @@ fn update_all(tables: &mut Tables, now: Now, slice: usize, of_searches: Slice) -
 /// for the keys that it is behind.
 fn run_searches(tables: &Tables, indexes: &mut Indexes, slice: Slice) {
     let running = indexes.searches.running();
-    indexes.searches.run(tables, slice);
+    indexes.searches.run(&tables.keys, slice);
     for at in 0..indexes.all.len() {
         if indexes.is_frozen_too_long(at, tables.memory()) {
-            indexes.searches.finish(tables, &indexes.all[at].contents, slice);
+            indexes.searches.finish(&tables.keys, &indexes.all[at].contents, slice);
         }
     }
     if indexes.searches.running() < running {
@@ -148,7 +148,7 @@ fn budget(tables: &Tables, indexes: &mut Indexes, slice: usize, slices: usize) -
     let prefixes = indexes.prefix_count();
     let Indexes { changed, pace, .. } = indexes;
     for (_, key) in changed.since(pace.earned_until) {
-        let size = tables.get(StrongDb::FIRST, key).map_or(0, |record| stored_size(&record));
+        let size = tables.keys.get(StrongDb::FIRST, key).map_or(0, |record| stored_size(&record));
         pace.on_changed(size as usize, prefixes);
     }
     pace.earned_until = changed.end();
@@ -315,7 +315,7 @@ pub(super) fn scan_page(
     later_steps: usize,
 ) {
     let Some((slot, cursor)) = scan.next else { return };
-    let rest = tables.page(StrongDb::FIRST, slot, cursor, |record| {
+    let rest = tables.keys.page(StrongDb::FIRST, slot, cursor, |record| {
         work.spend(KEY_STEPS + definition.prefixes().len());
         if Kind::of(&record) == Some(kind_of(definition)) && definition.covers(record.key) {
             scan.found.push(record.key.into());
@@ -326,6 +326,7 @@ pub(super) fn scan_page(
     scan.next = match rest {
         Some(cursor) => Some((slot, cursor)),
         None => tables
+            .keys
             .occupied_slot(StrongDb::FIRST, slot + 1)
             .map(|next| (next, PageCursor::default())),
     };
@@ -348,7 +349,7 @@ impl Key<'_> {
         room: u64,
     ) -> Progress {
         let Self { key, wall_ms, is_resumed } = self;
-        let (record, kind) = (tables.get(StrongDb::FIRST, key), kind_of(index.definition()));
+        let (record, kind) = (tables.keys.get(StrongDb::FIRST, key), kind_of(index.definition()));
         let expiry =
             record.and_then(|it| it.expires_at_ms.into_iter().chain(deadline_of(&it)).min());
         if expiry.is_some_and(|expiry| expiry <= wall_ms) {
@@ -361,7 +362,7 @@ impl Key<'_> {
         let update = Update { key, document: None, due_ms };
         let mut progress = None;
         if let Some(record) = record {
-            let (whole, meter) = (tables.whole(StrongDb::FIRST, record), &Meter::unlimited());
+            let (whole, meter) = (tables.keys.whole(StrongDb::FIRST, record), &Meter::unlimited());
             let definition = Rc::clone(index.contents.shared_definition());
             read(whole, kind, wall_ms, (&|| definition.paths(), meter), &mut |document| {
                 let copied = meter.size() / COPIED_PER_STEP + meter.steps() as usize;

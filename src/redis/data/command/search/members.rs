@@ -47,7 +47,7 @@ pub(super) fn find(tx: &mut Tx<'_>, definition: &Definition) -> Checked<'static,
         None => scanned(tx, definition, is_sliced)?,
     };
     if let Some(slots) = tx.shown_slots() {
-        members.keys.retain(|key| slots.contains(tx.peek_tables().key(key).slot.0));
+        members.keys.retain(|key| slots.contains(tx.peek_tables().keys.key(key).slot.0));
     }
     Ok(members)
 }
@@ -62,8 +62,8 @@ fn listed(index: &LocalIndex, tables: &Tables) -> Vec<Vec<u8>> {
 }
 
 fn has_expired(index: &LocalIndex, tables: &Tables, key: &[u8]) -> bool {
-    let Some(record) = tables.get(StrongDb::FIRST, key) else { return false };
-    let (kind, whole) = (kind_of(index.definition()), tables.whole(StrongDb::FIRST, record));
+    let Some(record) = tables.keys.get(StrongDb::FIRST, key) else { return false };
+    let (kind, whole) = (kind_of(index.definition()), tables.keys.whole(StrongDb::FIRST, record));
     let (paths, mut is_visible) = (|| index.definition().paths(), false);
     read(whole, kind, index.updated_ms, (&paths, &Meter::unlimited()), &mut |_| is_visible = true);
     Kind::of(&record) == Some(kind) && !is_visible
@@ -106,11 +106,11 @@ fn is_member(tx: &Tx<'_>, definition: &Definition, key: &[u8]) -> Checked<'stati
         let is_expired = || index.expired.contains(key) && has_expired(index, tables, key);
         return Ok(index.contents.contains(key) || is_expired());
     }
-    let Some(record) = tables.get(StrongDb::FIRST, key) else { return Ok(false) };
+    let Some(record) = tables.keys.get(StrongDb::FIRST, key) else { return Ok(false) };
     let steps = Pace::earned_by(stored_size(&record) as usize);
     let (mut work, mut is_member) = (Work::new(steps, steps), Some(true));
     work.set_scratch_max(tx.meter.size_left().max(SCRATCH_MIN));
-    let (whole, paths) = (tables.whole(StrongDb::FIRST, record), || definition.paths());
+    let (whole, paths) = (tables.keys.whole(StrongDb::FIRST, record), || definition.paths());
     read(whole, kind_of(definition), tx.wall_ms, (&paths, &Meter::unlimited()), &mut |document| {
         is_member = search::is_in_index(definition, key, document, &mut work);
     });

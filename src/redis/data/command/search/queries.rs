@@ -141,7 +141,7 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
     }
     let tables = tx.peek_tables();
     let index = &tables.indexes().all[at].contents;
-    let document = &|key: &[u8]| tables.shared_key(StrongDb::FIRST, key);
+    let document = &|key: &[u8]| tables.keys.shared_key(StrongDb::FIRST, key);
     let view = View { query: &query, document, meter: &PausingMeter::never(&tx.meter) };
     let unwritten = tx.meter.killable(|| view.run(index, args, reply));
     // The work of a query is not known, but it reads at most the whole index.
@@ -175,10 +175,10 @@ fn prepare<'a>(tx: &Tx<'_>, called: &Spec, args: Args<'a>) -> Checked<'a, (usize
         kind: documents::kind_of(index.definition()),
         wall_ms: tx.wall_ms,
         slots: tx.shown_slots().filter(|_| !planted(Mutant::SearchesAllSlots)),
-        slot_count: tables.slots(),
+        slot_count: tables.keys.slots(),
         readable: rights::check_read(tx, called, args, index.definition())?,
         size_max: tx.limits.reply_size_max,
-        progress: index.progress(tables.slots()),
+        progress: index.progress(tables.keys.slots()),
         is_part: tx.scope.asked.is_some(),
     };
     Ok((at, query))
@@ -206,7 +206,7 @@ fn begin(
         answer
     });
     tx.update_indexes(|tables, indexes| {
-        indexes.searches.begin(tables, (indexes.all[at].contents.share(), meter), slice, body)
+        indexes.searches.begin(&tables.keys, (indexes.all[at].contents.share(), meter), slice, body)
     })
 }
 

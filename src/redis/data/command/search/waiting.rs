@@ -91,7 +91,7 @@ fn work_on(tx: &mut Tx<'_>, name: &[u8], slices: usize, skips_rest: bool) -> (Pr
         if can_pause || outcome.0 == Progress::Done || !indexes.all[at].contents.is_shared() {
             return outcome;
         }
-        indexes.searches.finish(tables, &indexes.all[at].contents, of_searches);
+        indexes.searches.finish(&tables.keys, &indexes.all[at].contents, of_searches);
         indexes.on_ending();
         prepare(tables, indexes, at, preparation)
     })

@@ -30,7 +30,7 @@ pub(crate) fn members<'r>(
     let (mut prefetch, mut last, mut large, mut popped) = (Prefetch::default(), None, None, 0);
     for (called, args, key) in requests {
         if last.replace(key.hash()) != Some(key.hash()) {
-            (large, popped) = (tables.large_tree(db, key), 0);
+            (large, popped) = (tables.keys.large_tree(db, key), 0);
         }
         let Some((head, tree)) = large else { continue };
         let Some(seed) = head.seed else { continue };

@@ -101,7 +101,7 @@ impl Grouping {
 impl Runner {
     pub(crate) fn new() -> Self {
         let mut runner = Self { tables: Tables::new(64, 1), rng: Rng::new(1) };
-        runner.tables.keep_undo(true);
+        runner.tables.old_values.keeps_undo = true;
         runner
     }
 
@@ -134,8 +134,7 @@ impl Runner {
             ]);
         }
         let (requests, before) = (grouping.requests(request), self.tables.savepoint());
-        let state =
-            |tables: &Tables| (tables.version(), tables.keys_and_bytes(), tables.savepoint());
+        let state = |tables: &Tables| (tables.version(), tables.keys.totals(), tables.savepoint());
         let (old_state, start, mut outcome) = (state(&self.tables), processor_time(), None);
         let allocations =
             allocation_counter::measure(|| outcome = Some(self.execute(&requests, Some(limits))));

@@ -155,7 +155,7 @@ impl Pair {
         let is_over = command[0] == b"SET"
             && command.iter().any(|word| word.ends_with(b"XAT"))
             && !existed
-            && self.host.tables.get(db, key.as_bytes()).is_none();
+            && self.host.tables.keys.get(db, key.as_bytes()).is_none();
         if ours != theirs && !is_cautious && !(is_over && ours.starts_with("*0")) {
             self.note(&[words(&format!("WATCH {key} {existed}")), command], &ours, &theirs);
         }

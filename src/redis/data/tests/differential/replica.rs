@@ -105,13 +105,13 @@ impl Replica {
                 self.server.ask(&[words(&format!("SELECT {}", db.number())), words("DBSIZE")]);
             assert_eq!(
                 count.number(),
-                Some(tables.counts(db).keys as i64),
+                Some(tables.keys.counts(db).keys as i64),
                 "{}",
                 self.recent_commands()
             );
         }
-        assert_eq!(self.standby.tables.keys_and_bytes().0, tables.keys_and_bytes().0);
-        for (db, Record { key, .. }) in tables.records() {
+        assert_eq!(self.standby.tables.keys.totals().keys, tables.keys.totals().keys);
+        for (db, Record { key, .. }) in tables.keys.records() {
             let select = words(&format!("SELECT {}", db.number()));
             let of_key = |name: &str| -> Words { vec![name.into(), key.into()] };
             let dump = self.server.ask(&[select, of_key("DUMP")]);
@@ -179,10 +179,10 @@ impl Replica {
 
 /// Returns the value of a key and its expiry time.
 fn stored(tables: &Tables, db: StrongDb, key: &[u8]) -> (Value, Option<u64>) {
-    let found = tables.find(db, tables.key(key)).expect("the key");
-    let record = tables.record(db, found);
+    let found = tables.keys.find(db, tables.keys.key(key)).expect("the key");
+    let record = tables.keys.record(db, found);
     let string = || Value::String(record.value.unwrap_or_default().to_vec());
-    (tables.collection(db, found).map_or_else(string, value_of), record.expires_at_ms)
+    (tables.keys.collection(db, found).map_or_else(string, value_of), record.expires_at_ms)
 }
 
 /// Describes a value, without the order of members and the times of consumers, in which a replica may differ.

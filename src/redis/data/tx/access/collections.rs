@@ -20,7 +20,7 @@ use crate::{
         sequence::{Edit, Steps},
         strong::{
             Base, Change, Collection, CollectionHeader, Copied, EditTarget, Found, Kind, StrongDb,
-            Tables, stored_size,
+            portable_value, stored_size,
         },
     },
     tx::{
@@ -100,15 +100,16 @@ impl<'a> Tx<'a> {
     /// at once.
     pub(crate) fn peek(&self, key: Key<'_>) -> Option<Collection<'_>> {
         let is_open =
-            |found: &Found| self.tables.record(self.db, *found).visible(self.due_ms).is_some();
-        let found = self.tables.find(self.db, key).filter(is_open)?;
-        self.tables.collection(self.db, found).map(|held| self.as_of_now(held))
+            |found: &Found| self.tables.keys.record(self.db, *found).visible(self.due_ms).is_some();
+        let found = self.tables.keys.find(self.db, key).filter(is_open)?;
+        self.tables.keys.collection(self.db, found).map(|held| self.as_of_now(held))
     }
 
     /// Returns the string of a key, without the side effects of a lookup. Takes `&self`, so several can be held at
     /// once.
     pub(crate) fn peek_string(&self, key: Key<'_>) -> Option<&[u8]> {
-        let record = self.tables.record_of(self.db, key).filter(|record| !record.is_collection)?;
+        let record =
+            self.tables.keys.record_of(self.db, key).filter(|record| !record.is_collection)?;
         record.visible(self.due_ms)
     }
 
@@ -205,7 +206,8 @@ impl<'a> Tx<'a> {
     #[inline(always)]
     fn of_kind(&self, found: Option<Found>, kind: Kind) -> Checked<Option<Collection<'_>>> {
         let Some(found) = found else { return Ok(None) };
-        let held = self.tables.collection(self.db, found).filter(|held| held.head.kind == kind);
+        let held =
+            self.tables.keys.collection(self.db, found).filter(|held| held.head.kind == kind);
         let held = held.ok_or(WRONG_TYPE)?;
         Ok(Some(if kind == Kind::Hash { self.as_of_now(held) } else { held }))
     }
@@ -230,13 +232,13 @@ impl Tx<'_> {
     /// If the key holds a string, or a rank is out of range.
     #[inline]
     pub(crate) fn edit(&mut self, key: Key<'_>, head: CollectionHeader, edit: &mut Edit) {
-        match self.tables.edited(self.db, key) {
+        match self.tables.keys.edited(self.db, key) {
             _ if edit.is_empty() => {}
             // On a node other than the leader, the command may have treated a key as absent that has only expired.
             _ if !self.leads() => self.needs_leader = true,
             Some(held) => self.use_up((key, held), held.stamp.1, edit),
             None => {
-                assert!(self.tables.find(self.db, key).is_none(), "a string is edited");
+                assert!(self.tables.keys.find(self.db, key).is_none(), "a string is edited");
                 self.put_collection(key, (head, None), edit);
             }
         }
@@ -265,7 +267,7 @@ impl Tx<'_> {
     pub(crate) fn edit_in_vain(&mut self, key: Key<'_>) {
         if !self.leads() {
             self.needs_leader = true;
-        } else if let Some(held) = self.tables.edited(self.db, key) {
+        } else if let Some(held) = self.tables.keys.edited(self.db, key) {
             self.edit_at((key, held), held.stamp.1, Steps::default());
         }
     }
@@ -273,7 +275,7 @@ impl Tx<'_> {
     /// Like [`Tx::edit`], for the consumer groups or the counters of an existing stream. As in Redis, such an edit
     /// wakes no blocked client and aborts no transaction that watches the key.
     pub(crate) fn edit_quietly(&mut self, key: Key<'_>, edit: &mut Edit) {
-        let Some(held) = self.tables.edited(self.db, key).filter(|_| !edit.is_empty()) else {
+        let Some(held) = self.tables.keys.edited(self.db, key).filter(|_| !edit.is_empty()) else {
             return;
         };
         if !self.leads() {
@@ -283,7 +285,7 @@ impl Tx<'_> {
         let waiters = self.waiters.take();
         self.use_up((key, held), held.stamp.1, edit);
         self.waiters = waiters;
-        self.tables.record_quiet_edit((self.db, key), held.stamp.0);
+        self.tables.keys.on_quiet_edit(self.db, key, held.stamp.0, self.tables.version());
     }
 
     /// Replaces whatever a key holds with a new collection that has the expiry time `end`, and the elements that `edit`
@@ -304,7 +306,7 @@ impl Tx<'_> {
             self.tables.create((self.db, key), head, (version, end), edit.steps());
         Change::encode_put(self.db, record, self.changes);
         self.on_change(key);
-        if !is_whole && let Some(held) = self.tables.edited(self.db, key) {
+        if !is_whole && let Some(held) = self.tables.keys.edited(self.db, key) {
             self.use_up((key, held), end, edit);
         }
     }
@@ -324,15 +326,15 @@ impl Tx<'_> {
     /// Logs a small value anew, and a large one as a [`Change::Copy`]. `is_move` means that the deletion of `from`
     /// follows.
     pub(super) fn log_copy(&mut self, from: Key<'_>, (db, to): (StrongDb, Key<'_>), is_move: bool) {
-        let Some((found, held)) = self.tables.find_record(self.db, from) else { return };
+        let Some((found, held)) = self.tables.keys.find_record(self.db, from) else { return };
         let (own, end, is_collection) = (self.db, held.expires_at_ms, held.is_collection);
-        let is_whole = is_collection || !self.tables.is_large(own, found);
-        if let Some(value) = Tables::portable_value(&held).filter(|_| is_whole) {
-            let shared = self.tables.share(own, found);
+        let is_whole = is_collection || !self.tables.keys.is_large(own, found);
+        if let Some(value) = portable_value(&held).filter(|_| is_whole) {
+            let shared = self.tables.keys.share(own, found);
             let owned = if shared.is_none() { value.to_vec() } else { Vec::new() };
             let value = shared.as_ref().map_or(&owned[..], Shared::bytes);
             self.db = db;
-            self.put_record((to, self.tables.find(db, to)), (value, is_collection), end);
+            self.put_record((to, self.tables.keys.find(db, to)), (value, is_collection), end);
         } else {
             let copied = if is_collection {
                 Copied::Collection(Base::of(held.version))
@@ -343,7 +345,7 @@ impl Tx<'_> {
                 Copied::MovedString
             } else {
                 let size = held.encoded_size();
-                let freed = self.tables.record_of(db, to).map_or(0, |old| stored_size(&old));
+                let freed = self.tables.keys.record_of(db, to).map_or(0, |old| stored_size(&old));
                 if !self.may_allocate(size, freed as usize) {
                     return;
                 }
@@ -412,7 +414,7 @@ impl Tx<'_> {
     /// Logs that a client is about to delete the collection at `found`, or most of it, if it is large.
     #[inline(never)]
     pub(super) fn note_loss_if_large(&mut self, found: Found) {
-        let held = self.tables.collection(self.db, found);
+        let held = self.tables.keys.collection(self.db, found);
         let held = held.filter(|held| held.elements.len() >= LargeLoss::ELEMENTS_MIN);
         let elements = held.map_or(0, crate::command::types::len);
         if elements >= LargeLoss::ELEMENTS_MIN && self.leads() {
@@ -423,9 +425,10 @@ impl Tx<'_> {
     /// Like [`Tx::note_loss_if_large`], for an edit. One of a hash with expiring fields may be their expiry.
     #[cold]
     fn note_large_edit(&mut self, key: Key<'_>) {
-        if let Some(found) = self.tables.find(self.db, key)
+        if let Some(found) = self.tables.keys.find(self.db, key)
             && self
                 .tables
+                .keys
                 .collection(self.db, found)
                 .is_some_and(|held| held.head.deadline.is_none())
         {
@@ -436,8 +439,8 @@ impl Tx<'_> {
     /// Logs the commands that a Redis replica gets for an edit that is not applied yet.
     #[inline(never)]
     fn log_commands(&mut self, key: Key<'_>, steps: Steps<'_>, expiry: [Option<u64>; 2]) {
-        let (found, start) = (self.tables.find(self.db, key), self.changes.len());
-        if let Some(before) = found.and_then(|found| self.tables.collection(self.db, found)) {
+        let (found, start) = (self.tables.keys.find(self.db, key), self.changes.len());
+        if let Some(before) = found.and_then(|found| self.tables.keys.collection(self.db, found)) {
             let edited = Edited { key: key.bytes, before, steps, expiry };
             encode_note(self.changes, |commands| edited.write(commands));
         }
@@ -456,7 +459,7 @@ impl Tx<'_> {
 impl Tx<'_> {
     /// Sets or clears the deadline of a hash, if it exists.
     pub(crate) fn set_deadline(&mut self, key: Key<'_>, at_ms: Option<NonZeroU64>) {
-        let Some(held) = self.tables.edited(self.db, key) else { return };
+        let Some(held) = self.tables.keys.edited(self.db, key) else { return };
         let base = Base::of(held.stamp.0);
         self.change(Some(key), |db, version| Change::Deadline {
             db,
@@ -471,13 +474,13 @@ impl Tx<'_> {
     /// are due at once and on every member (L9), and removes as many of them as the turn has time for.
     #[cold]
     pub(super) fn expire_fields(&mut self, key: Key<'_>, found: Found) -> Place {
-        let held = self.tables.collection(self.db, found);
+        let held = self.tables.keys.collection(self.db, found);
         let Some(hash) = held.filter(|_| self.leads() && !self.only_hides()) else {
             self.needs_leader |= !self.only_hides() && !planted(Mutant::HidesFieldAlone);
             let is_over = held.is_some_and(|hash| hashes::is_empty(self.as_of_now(hash)));
             return Place { found: Some(found), is_over };
         };
-        let watched = self.tables.record(self.db, found).version;
+        let watched = self.tables.keys.record(self.db, found).version;
         let limit = FIELDS_MIN + TURN_KEYS.saturating_sub(self.work.0) / KEYS_PER_FIELD;
         let (count, removal) = hashes::expire(hash, self.due_ms, limit);
         let (head, start) = (hash.head, self.changes.len());
@@ -493,14 +496,14 @@ impl Tx<'_> {
             self.expiries.extend(changes.filter_map(|change| change.version()));
         }
         self.expired += Expired { keys: 0, fields: count as u64 };
-        let found = self.tables.find(self.db, key);
+        let found = self.tables.keys.find(self.db, key);
         if count > 0 {
             self.notify((Events::HASH, "hexpired"), key);
         }
         if found.is_none() {
             self.notify((Events::GENERIC, "del"), key);
         } else if count == 0 {
-            self.tables.record_quiet_edit((self.db, key), watched);
+            self.tables.keys.on_quiet_edit(self.db, key, watched, self.tables.version());
         }
         Place { found, is_over: false }
     }

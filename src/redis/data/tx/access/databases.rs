@@ -37,7 +37,7 @@ impl Tx<'_> {
             .scope
             .asked
             .filter(|_| !planted(Mutant::FlushesUnasked))
-            .zip(self.tables.shard_state())
+            .zip(self.tables.metadata.shard_state())
         {
             Some((asked, shard_state)) => {
                 self.flush_share(db, asked, &shard_state.served().without(asked))
@@ -55,11 +55,11 @@ impl Tx<'_> {
     /// `asked`, or flushing everything and putting the spared keys back.
     fn flush_share(&mut self, db: StrongDb, asked: &SlotSet, spared: &SlotSet) {
         let tables = self.tables();
-        let count: usize = asked.iter().map(|slot| tables.slot(db, slot).0).sum();
+        let count: usize = asked.iter().map(|slot| tables.keys.slot(db, slot).0).sum();
         let mut kept = Vec::new();
         let is_whole = spared.iter().all(|slot| {
-            let rest = tables.page(db, slot, PageCursor::default(), |record| {
-                tables.unfold(db, record, |change| change.encode(&mut kept));
+            let rest = tables.keys.page(db, slot, PageCursor::default(), |record| {
+                tables.keys.unfold(db, record, |change| change.encode(&mut kept));
                 kept.len() <= count * DELETION_SIZE
             });
             rest.is_none()
@@ -76,7 +76,7 @@ impl Tx<'_> {
     }
 
     fn flush_whole(&mut self, db: StrongDb) {
-        let (counts, slots) = (self.tables().counts(db), self.tables.slots());
+        let (counts, slots) = (self.tables().keys.counts(db), self.tables.keys.slots());
         if counts.keys == 0 {
             return;
         }
@@ -86,7 +86,8 @@ impl Tx<'_> {
             self.on_change_of_all(db);
             return self.change(None, |_, version| Change::Flush { db, version });
         }
-        let keys: Vec<_> = self.tables.records_of(db).map(|record| record.key.to_vec()).collect();
+        let keys: Vec<_> =
+            self.tables.keys.records_of(db).map(|record| record.key.to_vec()).collect();
         self.charge(keys.len(), 0);
         let own = std::mem::replace(&mut self.db, db);
         keys.iter().for_each(|key| self.remove(self.key(key)));
@@ -123,19 +124,19 @@ pub(in crate::tx) struct BeforeBatch {
 impl Tx<'_> {
     /// Returns the following state. The reply then depends on every change so far (L3).
     pub(crate) fn following(&mut self) -> &Following {
-        self.tables().following()
+        self.tables().metadata.following()
     }
 
     /// Whether the shard follows a source, so that the running command must not write.
     #[inline]
     pub(in crate::tx) const fn refuses_writes(&self) -> bool {
-        self.tables.following().is_on() && !self.scope.is_in_batch
+        self.tables.metadata.following().is_on() && !self.scope.is_in_batch
     }
 
     /// Whether the shard has no complete copy of its source, so that the running command must not read keys.
     #[inline]
     pub(in crate::tx) fn refuses_reads(&self) -> bool {
-        self.tables.following().standing() == Standing::Copying
+        self.tables.metadata.following().standing() == Standing::Copying
             && !self.scope.is_in_batch
             && !planted(Mutant::ServesIncompleteCopy)
     }
@@ -169,7 +170,7 @@ impl Tx<'_> {
         self.mode = Mode::Leader { floor: own }.lifted(more);
         self.set_position(Following::LIFT, &lift.to_le_bytes());
         self.mode = Mode::Leader { floor };
-        if let Some(shard_state) = self.tables.shard_state().cloned() {
+        if let Some(shard_state) = self.tables.metadata.shard_state().cloned() {
             self.set_shard_state(&shard_state);
         }
     }
@@ -192,7 +193,7 @@ impl Tx<'_> {
     pub(in crate::tx) fn begin_batch(&mut self) -> BeforeBatch {
         (self.scope.is_in_batch, self.due_ms, self.db) = (true, 0, StrongDb::FIRST);
         let all_are_strong = self.all_are_strong;
-        self.all_are_strong |= self.tables.following().standby_source().is_some();
+        self.all_are_strong |= self.tables.metadata.following().standby_source().is_some();
         BeforeBatch { events: self.events, propagates: self.propagates, all_are_strong }
     }
 
@@ -214,7 +215,7 @@ impl Tx<'_> {
     /// Replaces databases by their staging databases, and empties all staging databases.
     pub(in crate::tx) fn switch(&mut self, databases: BTreeSet<StrongDb>) {
         for db in databases {
-            if self.tables.counts(db).keys + self.tables.counts(db.staging()).keys > 0 {
+            if self.tables.keys.counts(db).keys + self.tables.keys.counts(db.staging()).keys > 0 {
                 self.set_following_field(Following::STAGING, &[1]);
                 self.swap(db, db.staging());
             }
@@ -224,7 +225,7 @@ impl Tx<'_> {
 
     pub(in crate::tx) fn discard_staged(&mut self) {
         for db in StrongDb::all().map(StrongDb::staging) {
-            if self.tables.counts(db).keys > 0 {
+            if self.tables.keys.counts(db).keys > 0 {
                 self.change(None, |_, version| Change::Flush { db, version });
             }
         }
@@ -237,15 +238,15 @@ impl Tx<'_> {
     /// Deletes the keys of a slot that have not been written after `mark`.
     pub(in crate::tx) fn sweep(&mut self, slot: u32, mark: Version) {
         let mut keys = Vec::new();
-        self.tables.page(self.db, slot, PageCursor::default(), |record| {
+        self.tables.keys.page(self.db, slot, PageCursor::default(), |record| {
             if record.version <= mark {
                 keys.push(record.key.to_vec());
             }
             true
         });
-        self.charge(self.tables.slot(self.db, slot).0, 0);
+        self.charge(self.tables.keys.slot(self.db, slot).0, 0);
         for key in &keys {
-            let key = self.tables.key(key);
+            let key = self.tables.keys.key(key);
             self.remove(key);
             self.notify((Events::GENERIC, "del"), key);
         }
@@ -257,8 +258,8 @@ impl Tx<'_> {
     /// Returns the libraries. The reply then depends on their last change (L3).
     pub fn libraries(&mut self) -> &Libraries {
         self.needs_leader |= self.mode == Mode::Keyless;
-        self.saw = self.saw.max(self.tables.libraries().changed());
-        self.tables.libraries()
+        self.saw = self.saw.max(self.tables.metadata.libraries().changed());
+        self.tables.metadata.libraries()
     }
 
     /// Stores a library, in place of the one of the same name. The caller must have checked the size limits, and that
@@ -280,14 +281,15 @@ impl Tx<'_> {
         for library in wanted.iter().filter(|library| current.get(&library.name) != Some(library)) {
             self.change_library(stamp, &library.name, &library.encode());
         }
-        if self.tables.libraries().stamp != wanted.stamp {
+        if self.tables.metadata.libraries().stamp != wanted.stamp {
             self.change_library(stamp, &[], &[]);
         }
     }
 
     /// Logs a [`Change::Library`]. Without a `stamp`, it raises the current one.
     fn change_library(&mut self, stamp: Option<Version>, name: &[u8], bytes: &[u8]) {
-        let next = Version::from_bits(self.tables.libraries().stamp.to_bits().saturating_add(1));
+        let next =
+            Version::from_bits(self.tables.metadata.libraries().stamp.to_bits().saturating_add(1));
         self.charge(0, bytes.len());
         self.change(None, |_, version| {
             let stamp = stamp.unwrap_or_else(|| next.max(version));
@@ -392,19 +394,20 @@ impl Tx<'_> {
 
     /// Makes the replies wait for the commit of the users that this shard goes by (L3).
     pub(crate) fn see_users(&mut self) {
-        let shard_state = self.tables.logged_shard_state().map(|(version, _)| *version);
-        self.saw = self.saw.max(self.tables.users().changed).max(shard_state.unwrap_or_default());
+        let shard_state = self.tables.metadata.logged_shard_state().map(|(version, _)| *version);
+        self.saw =
+            self.saw.max(self.tables.metadata.users().changed).max(shard_state.unwrap_or_default());
     }
 
     #[must_use]
     pub fn users(&self) -> &Arc<Catalog> {
-        &self.tables.users().catalog
+        &self.tables.metadata.users().catalog
     }
 
     /// Returns the users that this shard goes by, if they have changed after `stamp`.
     #[inline]
     pub(crate) fn users_after(&self, stamp: u64) -> Option<&Catalog> {
-        self.tables.users_after(stamp)
+        self.tables.metadata.users_after(stamp)
     }
 
     /// Sets the rules of some users or deletes them, and returns the new stamp. `requested` says when and at which node

@@ -41,7 +41,7 @@ impl Tx<'_> {
             Some(key) => key,
             // The replica of database 1 or 2 hashes the key itself, and the tables are empty then.
             None if self.records.is_some() => Key::unhashed(bytes),
-            None => self.tables.key(bytes),
+            None => self.tables.keys.key(bytes),
         }
     }
 
@@ -119,7 +119,7 @@ impl Tx<'_> {
         key: Key<'_>,
         show: impl FnOnce(Option<&[u8]>),
     ) -> Result<(), CommandError<'static>> {
-        let usual = self.tables.record_of(self.db, key).filter(|record| {
+        let usual = self.tables.keys.record_of(self.db, key).filter(|record| {
             !self.is_restricted
                 && record.expires_at_ms.is_none_or(|end| end > self.due_ms)
                 && record.encoded_size() < SHARED_SIZE_MIN
@@ -153,7 +153,7 @@ impl Tx<'_> {
         key: Key<'_>,
         show: impl FnOnce(Option<&[u8]>),
     ) -> Result<(), CommandError<'static>> {
-        self.reply_at(self.tables.find(self.db, key), show)
+        self.reply_at(self.tables.keys.find(self.db, key), show)
     }
 
     fn reply_at(
@@ -165,7 +165,7 @@ impl Tx<'_> {
             self.string(found, true)?.is_some_and(|held| held.value.len() >= SHARED_SIZE_MIN);
         self.shared = found
             .filter(|_| is_large && self.may_share)
-            .and_then(|found| self.tables.share(self.db, found));
+            .and_then(|found| self.tables.keys.share(self.db, found));
         if self.shared.is_none() {
             show(self.string(found, false)?.map(|held| held.value));
         }
@@ -181,15 +181,15 @@ impl Tx<'_> {
     ) -> Result<i64, CommandError<'static>> {
         let Some(found) = self.look_up(key) else { return Ok(0) };
         let Record { version, value: Some(value), is_collection: false, .. } =
-            self.tables.record(self.db, found)
+            self.tables.keys.record(self.db, found)
         else {
             return Err(WRONG_TYPE);
         };
-        if let Some(count) = self.tables.cached_count(key, version) {
+        if let Some(count) = self.tables.estimates.get(key, version) {
             return Ok(count);
         }
         let count = estimate(value)?;
-        self.tables.cache_count(key, version, count);
+        self.tables.estimates.insert(key, version, count);
         Ok(count)
     }
 
@@ -200,12 +200,12 @@ impl Tx<'_> {
         keys: impl Iterator<Item = &'k [u8]>,
         hashed: &mut Prefetched<'k>,
     ) {
-        self.tables.prefetch_in(self.db, keys, hashed);
+        self.tables.keys.prefetch_in(self.db, keys, hashed);
     }
 
     #[inline(always)]
     fn any(&self, found: Found) -> Option<(Option<Kind>, Held<'_>)> {
-        let record = self.tables.record(self.db, found);
+        let record = self.tables.keys.record(self.db, found);
         let value = if record.is_collection { Some(&[][..]) } else { record.value };
         Some((Kind::of(&record), Held::of(&Record { value, ..record }, 0)?))
     }
@@ -214,7 +214,7 @@ impl Tx<'_> {
     /// work.
     #[inline(always)]
     fn string(&mut self, found: Option<Found>, is_whole: bool) -> Looked<'_> {
-        let Some(record) = found.map(|found| self.tables.record(self.db, found)) else {
+        let Some(record) = found.map(|found| self.tables.keys.record(self.db, found)) else {
             return Ok(None);
         };
         self.work.1 += record.value.filter(|_| is_whole).map_or(0, <[u8]>::len);
@@ -248,7 +248,7 @@ impl Tx<'_> {
     fn place(&mut self, key: Key<'_>) -> Place {
         self.work.0 += 1;
         self.check_readable(key);
-        let Some((found, record)) = self.tables.find_record(self.db, key) else {
+        let Some((found, record)) = self.tables.keys.find_record(self.db, key) else {
             self.saw = self.saw.max(self.tables.last_change(self.db, key, None));
             return Place { found: None, is_over: false };
         };
@@ -271,13 +271,13 @@ impl Tx<'_> {
             self.expiries.extend(self.events.is_on().then_some(self.saw));
             self.notify((Events::EXPIRED, "expired"), key);
         }
-        Place { found: self.tables.find(self.db, key), is_over: true }
+        Place { found: self.tables.keys.find(self.db, key), is_over: true }
     }
 
     /// Whether keys and fields whose time has passed count as absent, but stay. While the shard follows a source, only
     /// that source deletes them.
     pub(super) fn only_hides(&self) -> bool {
-        self.mode == Mode::Copy || self.tables.following().is_on()
+        self.mode == Mode::Copy || self.tables.metadata.following().is_on()
     }
 }
 
@@ -294,7 +294,7 @@ impl Tx<'_> {
 
     #[inline(always)]
     pub fn put(&mut self, key: Key<'_>, value: &[u8], expires_at_ms: Option<u64>) {
-        let place = Place { found: self.tables.find(self.db, key), is_over: false };
+        let place = Place { found: self.tables.keys.find(self.db, key), is_over: false };
         self.put_at((key, place), value, expires_at_ms);
     }
 
@@ -339,7 +339,7 @@ impl Tx<'_> {
             return self.test_record(key, Action::Delete);
         }
         let Some(found) = self.find(key) else { return false };
-        if self.tables.record(self.db, found).is_collection {
+        if self.tables.keys.record(self.db, found).is_collection {
             self.note_loss_if_large(found);
         }
         self.remove(key);
@@ -358,7 +358,7 @@ impl Tx<'_> {
 
     /// Sets or clears the expiry time of a key, which must exist.
     pub(crate) fn set_expiry(&mut self, key: Key<'_>, at_ms: Option<u64>) {
-        match self.tables.edited(self.db, key) {
+        match self.tables.keys.edited(self.db, key) {
             Some(held) => self.edit_at((key, held), at_ms, Steps::default()),
             None if !self.may_move(key) => {}
             None => self.change(Some(key), |db, version| Change::Expire {
@@ -376,7 +376,7 @@ impl Tx<'_> {
         if self.tables.memory() as usize <= self.meter.size_left() {
             return true;
         }
-        let value = self.tables.record_of(self.db, key).and_then(|record| record.value);
+        let value = self.tables.keys.record_of(self.db, key).and_then(|record| record.value);
         self.meter.check_size(value.map_or(0, <[u8]>::len)).is_ok()
     }
 

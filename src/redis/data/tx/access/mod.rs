@@ -208,7 +208,10 @@ impl<'a> Tx<'a> {
             lookups: Lookups::default(),
             work: (0, 0),
             // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
-            saw: tables.logged_shard_state().map_or(Version::NONE, |(version, _)| *version),
+            saw: tables
+                .metadata
+                .logged_shard_state()
+                .map_or(Version::NONE, |(version, _)| *version),
             has_met_in_flight: false,
             expired: Expired::default(),
             wait: None,
@@ -280,7 +283,7 @@ impl<'a> Tx<'a> {
     }
 
     pub(super) const fn slots(&self) -> u32 {
-        self.tables.slots()
+        self.tables.keys.slots()
     }
 
     /// Returns the tables, for a command that reads all keys. Its reply then depends on every change so far.

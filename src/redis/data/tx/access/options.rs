@@ -207,8 +207,8 @@ pub(crate) struct ShardScope<'a> {
 impl ShardScope<'_> {
     #[inline]
     pub(crate) fn new(tables: &Tables, shortage: Option<&'static str>, is_relayed: bool) -> Self {
-        let is_sharded = tables.sharded().is_some();
-        let is_guarded = is_sharded || shortage.is_some() || tables.following().is_on();
+        let is_sharded = tables.metadata.sharded().is_some();
+        let is_guarded = is_sharded || shortage.is_some() || tables.metadata.following().is_on();
         Self {
             is_sharded,
             shortage,
@@ -238,5 +238,5 @@ impl Mode {
 /// of a shard state includes that of the following state.
 #[inline]
 pub(super) fn lift_of(tables: &Tables) -> u64 {
-    tables.shard_state().map_or_else(|| tables.following().lift(), |own| own.lift)
+    tables.metadata.shard_state().map_or_else(|| tables.metadata.following().lift(), |own| own.lift)
 }

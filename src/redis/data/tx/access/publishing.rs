@@ -46,7 +46,7 @@ impl Tx<'_> {
     /// Publishes the `new` notification if a key that is about to be written does not exist yet.
     #[inline(always)]
     pub(super) fn notify_if_new(&mut self, key: Key<'_>) {
-        if self.events.has(Events::NEW) && self.tables.find(self.db, key).is_none() {
+        if self.events.has(Events::NEW) && self.tables.keys.find(self.db, key).is_none() {
             self.notify(NEW, key);
         }
     }
@@ -54,7 +54,7 @@ impl Tx<'_> {
     /// Publishes the `new` notification if a key that RENAME, COPY or RESTORE is about to write exists already. Redis
     /// deletes such a key and creates it anew. For a key that does not exist, the write itself publishes it.
     pub(crate) fn notify_if_replaced(&mut self, key: Key<'_>) {
-        if self.events.has(Events::NEW) && self.tables.find(self.db, key).is_some() {
+        if self.events.has(Events::NEW) && self.tables.keys.find(self.db, key).is_some() {
             self.notify(NEW, key);
         }
     }

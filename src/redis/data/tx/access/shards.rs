@@ -19,17 +19,17 @@ use base::{
 impl Tx<'_> {
     #[inline]
     pub(crate) fn shard_state(&self) -> Option<&ShardState> {
-        self.tables.shard_state()
+        self.tables.metadata.shard_state()
     }
 
     /// Returns the slots that a command on all keys applies to, or `None` for all slots.
     pub(crate) fn shown_slots(&self) -> Option<SlotSet> {
-        self.scope.asked.cloned().or_else(|| self.tables.sharded().map(ShardState::served))
+        self.scope.asked.cloned().or_else(|| self.tables.metadata.sharded().map(ShardState::served))
     }
 
     /// Whether a command may read all keys that start with `prefix`, without having named them.
     pub(crate) fn reaches_all_with(&self, prefix: &[u8]) -> bool {
-        let slot = Slot::of_tag(prefix, self.tables.slots());
+        let slot = Slot::of_tag(prefix, self.tables.keys.slots());
         !self.scope.is_sharded || (slot.is_some() && slot == self.scope.slot)
     }
 
@@ -43,7 +43,7 @@ impl Tx<'_> {
 /// Methods for slot moves. These changes cause no keyspace notifications.
 impl Tx<'_> {
     pub fn set_shard_state(&mut self, shard_state: &ShardState) {
-        let lift = shard_state.lift.max(self.tables.following().lift());
+        let lift = shard_state.lift.max(self.tables.metadata.following().lift());
         let bytes = &ShardState { lift, ..shard_state.clone() }.encode();
         self.change(None, |_, version| Change::ShardState { version, bytes });
     }
@@ -57,23 +57,27 @@ impl Tx<'_> {
     }
 
     fn try_import(&mut self, change: Change<'_>) -> Option<()> {
-        let (db, key) = change.key().map(|(db, key)| (db, self.tables.key(key)))?;
-        let found = self.tables.find(db, key);
+        let (db, key) = change.key().map(|(db, key)| (db, self.tables.keys.key(key)))?;
+        let found = self.tables.keys.find(db, key);
         self.db = db;
         match change {
             Change::Copy { from: (other, source, copied), .. } => {
                 self.db = other;
-                self.tables.get(other, source)?;
-                self.log_copy(self.tables.key(source), (db, key), copied == Copied::MovedString);
+                self.tables.keys.get(other, source)?;
+                self.log_copy(
+                    self.tables.keys.key(source),
+                    (db, key),
+                    copied == Copied::MovedString,
+                );
             }
             Change::Deadline { at_ms, .. } => {
-                self.tables.edited(db, key)?;
+                self.tables.keys.edited(db, key)?;
                 self.set_deadline(key, at_ms);
             }
             // The owner's log has the client's deletion. `quorate undo` must not find it a second time here.
             Change::Delete { .. } => self.remove_unasked(key, Removal::Moved),
             Change::Edit { expires_at_ms, steps, .. } => {
-                let held = self.tables.edited(db, key)?;
+                let held = self.tables.keys.edited(db, key)?;
                 steps.effect_on(held.len)?;
                 self.edit_at((key, held), expires_at_ms, steps);
             }
@@ -113,8 +117,8 @@ impl Tx<'_> {
         /// The fixed cost of a deletion, in bytes that could be copied in that time.
         const KEY_COST: usize = 128;
         let mut keys = Vec::new();
-        if *budget > 0 && self.tables.slot(db, slot).0 > 0 {
-            self.tables.page(db, slot, PageCursor::default(), |record| {
+        if *budget > 0 && self.tables.keys.slot(db, slot).0 > 0 {
+            self.tables.keys.page(db, slot, PageCursor::default(), |record| {
                 keys.push(record.key.to_vec());
                 let size = record.key.len() + record.value.map_or(0, <[u8]>::len);
                 *budget = budget.saturating_sub(KEY_COST + size);
@@ -124,10 +128,10 @@ impl Tx<'_> {
         self.db = db;
         for key in &keys {
             match why {
-                Some(why) => self.remove_unasked(self.tables.key(key), why),
-                None => self.remove(self.tables.key(key)),
+                Some(why) => self.remove_unasked(self.tables.keys.key(key), why),
+                None => self.remove(self.tables.keys.key(key)),
             }
         }
-        self.tables.slot(db, slot).0 == 0
+        self.tables.keys.slot(db, slot).0 == 0
     }
 }

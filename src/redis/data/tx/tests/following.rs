@@ -84,7 +84,7 @@ fn a_batch_that_fails_changes_nothing() {
     host.limits.changes_size_max = 50;
     assert!(host.lead(&apply("", "1", &[&good])).text().contains("can write at most 50 bytes"));
     assert_eq!(contents(&host.tables), before);
-    assert_eq!(host.tables.following().positions().len(), 0);
+    assert_eq!(host.tables.metadata.following().positions().len(), 0);
 }
 
 #[test]
@@ -148,19 +148,19 @@ fn the_state_is_replicated_undone_and_part_of_snapshots() {
     for ask in
         [one("FOLLOW START a"), apply("", "1", &[]), apply("1", "2", &[]), one("FOLLOW STOP")]
     {
-        earlier.push((leader.tables.savepoint(), leader.tables.following().clone()));
+        earlier.push((leader.tables.savepoint(), leader.tables.metadata.following().clone()));
         assert!(follower.apply_all(&leader.lead(&ask).changes, |_, _| {}));
         let (mut copy, snapshot) = (Tables::new(4, 3), leader.tables.begin_snapshot());
         copy.reset(leader.tables.version());
         while !leader.tables.read_snapshot(snapshot, 1000, |change| copy.apply_at(change, None)) {}
         leader.tables.end_snapshot(snapshot);
-        assert_ne!(leader.tables.following(), &earlier[earlier.len() - 1].1);
+        assert_ne!(leader.tables.metadata.following(), &earlier[earlier.len() - 1].1);
         assert_eq!([follower.digest(), copy.digest()], [leader.tables.digest(); 2]);
     }
-    assert_eq!(leader.tables.following(), &Following::default());
+    assert_eq!(leader.tables.metadata.following(), &Following::default());
     for (savepoint, state) in earlier.into_iter().rev() {
         leader.tables.undo_to(savepoint);
-        assert_eq!(leader.tables.following(), &state);
+        assert_eq!(leader.tables.metadata.following(), &state);
     }
 }
 

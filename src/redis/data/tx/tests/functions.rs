@@ -52,7 +52,7 @@ fn a_follower_that_applies_the_changes_has_the_same_functions() {
         assert_eq!(follower.tables.digest(), leader.tables.digest());
         assert_eq!(follower.run(Mode::Follower, &one("FCALL f 0")).text(), of_f);
     }
-    assert_eq!(follower.tables.libraries().size(), 0);
+    assert_eq!(follower.tables.metadata.libraries().size(), 0);
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn a_snapshot_has_the_libraries_of_its_start_unless_it_is_for_a_slot_move() {
         let (mut copy, snapshot) = (Tables::new(4, 2), host.tables.begin_snapshot());
         copy.reset(host.tables.version());
         if is_for_move {
-            host.tables.omit_libraries(snapshot);
+            host.tables.old_values.snapshot(snapshot).omit_libraries();
         }
         host.tell("FUNCTION FLUSH");
         while !host.tables.read_snapshot(snapshot, 20, |change| copy.apply_at(change, None)) {}
@@ -92,7 +92,7 @@ fn a_snapshot_has_the_libraries_of_its_start_unless_it_is_for_a_slot_move() {
         let (digest, keys) = (host.tables.digest(), contents(&host.tables));
         let copy = read(&mut host, false);
         assert_eq!((copy.digest(), contents(&copy)), (digest, keys));
-        assert_eq!(copy.libraries().iter().len(), count);
+        assert_eq!(copy.metadata.libraries().iter().len(), count);
     }
 }
 
@@ -160,12 +160,12 @@ fn a_function_that_fails_writes_nothing() {
 fn libraries_are_copied_with_their_stamp_and_only_differences_are_logged() {
     let (mut source, mut host) = (loaded(), loaded());
     source.lead(&load(&code("b", "g", "return 2")));
-    let copied = Libraries::decode(&source.tables.libraries().encode()).unwrap();
+    let copied = Libraries::decode(&source.tables.metadata.libraries().encode()).unwrap();
     for (wanted, count) in [(&copied, 1), (&copied, 0), (&Libraries::default(), 2)] {
         let (mut changes, options) =
             (vec![], Options::new(Mode::Leader { floor: Version::NONE }, 0));
         Tx::new(&mut host.tables, &mut changes, &mut host.rng, options).set_libraries(wanted);
         assert_eq!(Change::all(&changes).flatten().count(), count);
-        assert_eq!(host.tables.libraries().encode(), wanted.encode());
+        assert_eq!(host.tables.metadata.libraries().encode(), wanted.encode());
     }
 }

@@ -101,7 +101,7 @@ fn empty_slots_and_deleted_keys_cost_nothing() {
     repeat(host, LEN, "c('SET', '{a}' .. n, 1)");
     repeat(host, LEN - 1, "c('DEL', '{a}' .. n + 1)");
     host.tables.check();
-    let (_, layout) = host.tables.slot(StrongDb::FIRST, host.tables.key(b"a").slot.0);
+    let (_, layout) = host.tables.keys.slot(StrongDb::FIRST, host.tables.keys.key(b"a").slot.0);
     assert!((4..=64).contains(&(layout as u32)), "{} buckets", layout as u32);
     assert_cheap(host, "KEYS *", "*1 $4 {a}1", 3);
     assert_cheap(host, "SCAN 0", "*2 $1 0 *1 $4 {a}1", 3);

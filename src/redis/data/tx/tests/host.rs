@@ -51,7 +51,7 @@ pub(crate) struct Ran {
 impl Host {
     pub(crate) fn new(slots: u32, seed: u64) -> Self {
         let mut tables = Tables::new(slots, seed);
-        tables.keep_undo(true);
+        tables.old_values.keeps_undo = true;
         let (db, style) = (StrongDb::FIRST, Style::Resp);
         let context = Context {
             db,

@@ -97,7 +97,7 @@ fn a_large_string_is_not_logged_again_when_it_is_renamed_or_copied() {
         assert_eq!(follower.digest(), host.tables.digest());
     }
     assert_eq!(
-        (follower.features.has(Feature::CopiedStrings), follower.keys_and_bytes().0),
+        (follower.features.has(Feature::CopiedStrings), follower.keys.totals().keys),
         (true, 1)
     );
 }
@@ -241,7 +241,7 @@ fn the_flush_of_a_few_keys_keeps_no_tables_for_undo() {
     let ran = host.lead(&multi(&["SET a 1", "FLUSHDB", "DBSIZE"].repeat(20)));
     assert!(ran.text().ends_with("+OK +OK :0"));
     host.tables.forget_undo(host.tables.savepoint());
-    assert!(!host.tables.has_garbage());
+    assert!(host.tables.old_values.garbage.is_empty());
 }
 
 #[test]

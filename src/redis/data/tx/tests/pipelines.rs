@@ -45,7 +45,9 @@ fn a_batch_has_the_effect_of_its_single_requests_at_the_leader_and_at_a_follower
         (0..LEN).for_each(|number| drop(single.lead(&one(&filled(form, number)))));
     }
     for key in [b"h", b"s", b"z"] {
-        assert!(single.tables.large_tree(StrongDb::FIRST, single.tables.key(key)).is_some());
+        assert!(
+            single.tables.keys.large_tree(StrongDb::FIRST, single.tables.keys.key(key)).is_some()
+        );
     }
     let (mut leader, mut follower) = (single.clone(), single.tables.clone());
     let (mut rng, forms) = (Rng::new(1), Vec::from_iter(FORMS.split(';')));

@@ -179,7 +179,7 @@ fn pages_miss_no_key_whose_deletion_was_undone() {
         let (mut cursor, mut seen) = (PageCursor::default(), BTreeSet::new());
         for round in 0.. {
             let mut left = 2;
-            let rest = host.tables.page(StrongDb::FIRST, 0, cursor, |record| {
+            let rest = host.tables.keys.page(StrongDb::FIRST, 0, cursor, |record| {
                 seen.insert(record.key.to_vec());
                 left -= 1;
                 left > 0
@@ -210,7 +210,7 @@ fn damaged(bytes: &[u8], rng: &mut Rng) -> Vec<u8> {
 fn damaged_changes_are_refused_or_applied() {
     let ((mut host, mut drawing), mut outcomes) = (start(1), [0; 2]);
     let mut tables = Tables::new(4, 0);
-    tables.keep_undo(true);
+    tables.old_values.keeps_undo = true;
     for ran in run_some(3000, &mut host, &mut drawing).iter().filter(|ran| !ran.changes.is_empty())
     {
         let (savepoint, digest) = (tables.savepoint(), tables.digest());

@@ -13,7 +13,7 @@ use std::{
 use corosensei::{Coroutine, CoroutineResult, Yielder, stack::DefaultStack};
 use smallvec::SmallVec;
 
-use crate::strong::{SharedKey, StrongDb, Tables, stored_size};
+use crate::strong::{Keys, SharedKey, StrongDb, stored_size};
 use base::{
     buffer::OutBuf,
     meter::{Exceeded, Meter},
@@ -126,7 +126,7 @@ impl Searches {
     /// Adds a search of an index that is up to date, and runs it for what is left of the slice.
     pub fn begin(
         &mut self,
-        tables: &Tables,
+        keys: &Keys,
         (index, meter): (Rc<Index>, Meter),
         slice: Slice,
         body: Body,
@@ -143,20 +143,20 @@ impl Searches {
             nanos: 0,
         };
         let may_start = self.queue.len() < STARTED_MAX && !self.is_spent(slice);
-        let unfinished = if may_start { self.resume(search, tables, slice) } else { Some(search) };
+        let unfinished = if may_start { self.resume(search, keys, slice) } else { Some(search) };
         self.queue.extend(unfinished);
         ticket
     }
 
     /// Runs the searches for a slice of their own, and begins the slice for new ones.
-    pub fn run(&mut self, tables: &Tables, slice: Slice) {
+    pub fn run(&mut self, keys: &Keys, slice: Slice) {
         self.queue.retain(|search| search.ticket.strong_count() > 0);
         self.ended.retain(|(ticket, _)| ticket.strong_count() > 0);
         self.spent = (0, 0);
         while !self.is_spent(slice)
             && let Some(search) = self.queue.pop_front()
         {
-            if let Some(paused) = self.resume(search, tables, slice) {
+            if let Some(paused) = self.resume(search, keys, slice) {
                 self.queue.insert(self.queue.len().min(STARTED_MAX - 1), paused);
             }
         }
@@ -165,12 +165,12 @@ impl Searches {
     }
 
     /// Runs the searches of an index to their ends, so that it can be updated.
-    pub fn finish(&mut self, tables: &Tables, index: &Index, slice: Slice) {
+    pub fn finish(&mut self, keys: &Keys, index: &Index, slice: Slice) {
         for search in std::mem::take(&mut self.queue) {
             if !std::ptr::eq(&*search.view.index, index) {
                 self.queue.push_back(search);
             } else if search.ticket.strong_count() > 0 {
-                self.resume(search, tables, Slice { steps: u64::MAX, ..slice });
+                self.resume(search, keys, Slice { steps: u64::MAX, ..slice });
             }
         }
     }
@@ -219,13 +219,13 @@ impl Searches {
 
     /// Saves a key of database 0 that is about to change, if a search may read it.
     #[cold]
-    pub(in crate::strong) fn save(&self, tables: &Tables, key: &[u8]) {
+    pub(in crate::strong) fn save(&self, keys: &Keys, key: &[u8]) {
         for view in self.views.iter().filter_map(Weak::upgrade) {
             if view.index.contains(key)
                 && !view.saved.borrow().contains_key(key)
-                && let Some(old) = tables.shared_key(StrongDb::FIRST, key)
+                && let Some(old) = keys.shared_key(StrongDb::FIRST, key)
             {
-                let size = tables.get(StrongDb::FIRST, key).map_or(0, |it| stored_size(&it));
+                let size = keys.get(StrongDb::FIRST, key).map_or(0, |it| stored_size(&it));
                 view.size.set(view.size.get() + SAVED_ENTRY_SIZE + key.len() + size as usize);
                 view.saved.borrow_mut().insert(key.into(), old);
             }
@@ -249,7 +249,7 @@ impl Searches {
     }
 
     /// Runs a search until it ends or the slice is spent. Returns it unless it has ended.
-    fn resume(&mut self, mut search: Search, tables: &Tables, slice: Slice) -> Option<Search> {
+    fn resume(&mut self, mut search: Search, keys: &Keys, slice: Slice) -> Option<Search> {
         let meter = Rc::clone(&search.meter);
         let size_left = slice.size_left.min(search.size_max - meter.size());
         meter.resume(search.watch.lap().unwrap_or(0), size_left);
@@ -263,7 +263,7 @@ impl Searches {
         loop {
             let outcome = running.resume(document.take());
             if let CoroutineResult::Yield(Need::Document(key)) = &outcome {
-                document = search.view.document(tables, key);
+                document = search.view.document(keys, key);
                 continue;
             }
             let nanos = search.watch.lap().unwrap_or(0);
@@ -303,10 +303,10 @@ impl Searches {
 }
 
 impl View {
-    fn document(&self, tables: &Tables, key: &[u8]) -> Option<SharedKey> {
+    fn document(&self, keys: &Keys, key: &[u8]) -> Option<SharedKey> {
         match self.saved.borrow().get(key) {
             Some(saved) if !planted(Mutant::SearchReadsLaterDocuments) => Some(saved.clone()),
-            _ => tables.shared_key(StrongDb::FIRST, key),
+            _ => keys.shared_key(StrongDb::FIRST, key),
         }
     }
 }

@@ -7,11 +7,12 @@ use smallvec::SmallVec;
 use super::Tables;
 use crate::{
     key::Key,
-    sequence::{INVERTED_MAX, Pack, Prefetch, Sequence, Step, Steps, Tree},
+    sequence::{INVERTED_MAX, Sequence, Step, Steps, Tree},
     strong::{
-        change::{Base, Change, StrongDb},
-        collection::{CollectionHeader, Kind, PACKED_SIZE_MAX, Storage, tree_of},
-        database::Found,
+        change::{Base, StrongDb},
+        collection::{CollectionHeader, Kind, PACKED_SIZE_MAX, Storage},
+        keys::{EditTarget, Stamp},
+        old_values::OldValues,
     },
 };
 use base::record::{Db, Record, Version};
@@ -24,20 +25,6 @@ const INVERSE_SIZE_MAX: usize = 1 << 30;
 
 /// A buffer for the value of a record that holds its elements inline.
 type Packed = SmallVec<[u8; 2048]>;
-
-/// What a change gives a record besides its value: (version, expiry time).
-type Stamp = (Version, Option<u64>);
-
-/// What an edit needs to know about a collection. Valid only until the next change.
-#[derive(Clone, Copy, Debug)]
-pub struct EditTarget {
-    found: Found,
-    head: CollectionHeader,
-    /// The number of the collection's tree, if it has one.
-    tree: Option<usize>,
-    pub stamp: Stamp,
-    pub len: usize,
-}
 
 const fn record<'a>(key: Key<'a>, (version, expires_at_ms): Stamp, value: &'a [u8]) -> Record<'a> {
     Record {
@@ -60,57 +47,16 @@ impl Tables {
         stamp: Stamp,
         steps: Steps<'_>,
     ) -> (&[u8], bool) {
-        let value = &mut Packed::new();
+        let (value, pruned) = (&mut Packed::new(), &mut self.old_values.garbage.pruned);
         self.scratch.load(&[]);
         if steps.0.len() <= PACKED_SIZE_MAX {
-            steps.iter().for_each(|step| step.apply(&mut self.scratch, &mut self.garbage.pruned));
+            steps.iter().for_each(|step| step.apply(&mut self.scratch, pruned));
         }
         let pack =
             self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX).unwrap_or_default();
         let is_whole = !pack.is_empty();
         head.value(Storage::Packed(pack), value);
         (self.put(db, key, &record(key, stamp, value)), is_whole)
-    }
-
-    /// Looks up a collection for an edit. Returns `None` if the key is absent or holds a string.
-    #[inline(always)]
-    pub fn edited(&self, db: StrongDb, key: Key<'_>) -> Option<EditTarget> {
-        let database = self.database(db);
-        let (found, current) = database.find_encoded(key)?;
-        let current = current.record();
-        let (head, form) = CollectionHeader::of(&current)?;
-        let (tree, len) = match form {
-            Storage::Packed(pack) => (None, Sequence::Packed(Pack::of(pack)).len()),
-            Storage::Tree { number, .. } => (Some(number), database.trees[number].len()),
-        };
-        Some(EditTarget { found, head, tree, stamp: (current.version, current.expires_at_ms), len })
-    }
-
-    /// Returns the header and the tree of a collection that is large enough to be prefetched.
-    #[inline]
-    pub fn large_tree(&self, db: StrongDb, key: Key<'_>) -> Option<(CollectionHeader, &Tree)> {
-        let database = Some(self.database(db)).filter(|database| !database.trees.is_empty())?;
-        match CollectionHeader::of(&database.find_encoded(key)?.1.record())? {
-            (head, Storage::Tree { number, .. }) => {
-                Some((head, &database.trees[number])).filter(|(_, tree)| Prefetch::suits(tree))
-            }
-            (_, Storage::Packed(_)) => None,
-        }
-    }
-
-    /// Prefetches the places of the edits among `changes`. `keys` are the keys of the changes that have one.
-    pub(super) fn prefetch_edits(&self, changes: &[Change<'_>], keys: &[Key<'_>]) {
-        let (mut prefetch, mut last, mut edited) = (Prefetch::default(), None, None);
-        for (change, key) in changes.iter().filter(|change| change.key().is_some()).zip(keys) {
-            let Change::Edit { db, steps, .. } = *change else { continue };
-            if last.replace((db, key.hash())) != Some((db, key.hash())) {
-                edited = self.large_tree(db, *key).map(|(_, tree)| (tree, tree.len()));
-            }
-            if let Some((tree, len)) = &mut edited {
-                prefetch.add_edit(tree, len, steps);
-            }
-        }
-        prefetch.load();
     }
 
     /// Applies an edit from the log. An edit that was made for a different state of its key is counted as skipped, and
@@ -121,7 +67,7 @@ impl Tables {
         (base, stamp): (Base, Stamp),
         steps: Steps<'_>,
     ) {
-        let current = self.edited(db, key).filter(|current| Base::of(current.stamp.0) == base);
+        let current = self.keys.edited(db, key).filter(|current| Base::of(current.stamp.0) == base);
         match current.and_then(|current| Some((current, steps.effect_on(current.len)?))) {
             Some((current, effect)) => {
                 self.edit((db, key), current, stamp, (steps.iter(), effect.removed))
@@ -143,14 +89,14 @@ impl Tables {
         if let Some(number) = current.tree {
             return self.edit_tree((db, key), (current, number), stamp, (steps, removed));
         }
-        let database = &self.databases[self.bindings[db.index()].slab_key];
         let Some((_, Storage::Packed(pack))) =
-            CollectionHeader::of(&database.encoded(current.found).record())
+            CollectionHeader::of(&self.keys.record(db, current.found))
         else {
             unreachable!("a collection without a tree has a pack")
         };
         self.scratch.load(pack);
-        steps.for_each(|step| step.apply(&mut self.scratch, &mut self.garbage.pruned));
+        let pruned = &mut self.old_values.garbage.pruned;
+        steps.for_each(|step| step.apply(&mut self.scratch, pruned));
         if let Some(pack) = self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX) {
             let value = &mut Packed::new();
             current.head.value(Storage::Packed(pack), value);
@@ -173,13 +119,12 @@ impl Tables {
     ) {
         self.show_to_snapshots(db, key, current.found);
         self.announce(db, key, stamp.0);
-        let database = &mut self.databases[self.bindings[db.index()].slab_key];
-        let (tree, pruned) = (&mut database.trees[number], &mut self.garbage.pruned);
-        let (old, others) = (tree.size() as u64, self.keys_and_bytes.1 - database.counts.bytes);
-        let mut copy = None;
-        if self.keeps_undo {
+        let tree = &mut self.keys.trees_mut(self.keys.slab_key(db))[number];
+        let OldValues { undo, keeps_undo, garbage, .. } = &mut self.old_values;
+        let (old, pruned, mut copy) = (tree.size() as u64, &mut garbage.pruned, None);
+        if *keeps_undo {
             let removes_many = removed > INVERTED_MAX && removed > current.len / COPIED_PART;
-            self.undo.record_edit(db, (key.bytes, current.stamp), |inverse| {
+            undo.record_edit(db, (key.bytes, current.stamp), |inverse| {
                 let end = if removes_many { 0 } else { inverse.len() + INVERSE_SIZE_MAX };
                 for step in &mut steps {
                     if inverse.len() >= end || !step.invert(Sequence::Tree(tree), inverse) {
@@ -196,22 +141,15 @@ impl Tables {
         if let Some((copy, step)) = copy {
             std::iter::once(step).chain(steps).for_each(|step| step.apply(tree, pruned));
             size = tree.size() as u64;
-            self.undo.keep_tree(db, database.encoded(current.found).bytes(), copy);
+            undo.keep_tree(db, self.keys.database(db).encoded(current.found).bytes(), copy);
         }
         if stamp.1 == current.stamp.1 {
-            database.renew(current.found, stamp.0, (old, size));
+            self.keys.renew(db, current.found, stamp.0, (old, size));
         } else {
             let value = &mut SmallVec::<[u8; 32]>::new();
             current.head.value(Storage::Tree { number, size }, value);
-            database.put(
-                key,
-                Some(current.found),
-                &record(key, stamp, value),
-                (self.slots, self.seed),
-            );
+            self.keys.put(db, key, Some(current.found), &record(key, stamp, value));
         }
-        self.keys_and_bytes.1 = others + database.counts.bytes;
-        self.version = self.version.max(stamp.0);
     }
 
     /// Applies the `Change::Copy` of a collection: gives a key the tree of another key. The two share its nodes until
@@ -251,12 +189,12 @@ impl Tables {
         (to, version): ((StrongDb, Key<'_>), Version),
         new_head: impl FnOnce(CollectionHeader) -> Option<CollectionHeader>,
     ) -> Option<()> {
-        let current = self.get(db, key).filter(|current| Base::of(current.version) == base)?;
+        let current = self.keys.get(db, key).filter(|current| Base::of(current.version) == base)?;
         let (head, storage) = CollectionHeader::of(&current)?;
         let (head, stamp) = (new_head(head)?, (version, current.expires_at_ms));
         match storage {
             Storage::Tree { number, .. } => {
-                self.put_tree(to, head, stamp, self.database(db).trees[number].clone())
+                self.put_tree(to, head, stamp, self.keys.database(db).trees[number].clone())
             }
             // Even the source of a copy may be packed, if it has shrunk and this node has loaded it from a snapshot.
             Storage::Packed(_) => {
@@ -276,22 +214,9 @@ impl Tables {
         tree: Tree,
     ) {
         let (value, size) = (&mut SmallVec::<[u8; 32]>::new(), tree.size() as u64);
-        let number = self.databases[self.bindings[db.index()].slab_key].trees.insert(tree);
+        let number = self.keys.trees_mut(self.keys.slab_key(db)).insert(tree);
         head.value(Storage::Tree { number, size }, value);
         self.put(db, key, &record(key, stamp, value));
-    }
-
-    /// Detaches the tree of a record that is about to be replaced or removed. Undo, if it is kept, gets both the record
-    /// and the tree.
-    pub(super) fn retire_tree(&mut self, db: StrongDb, found: Found) {
-        let database = &mut self.databases[self.bindings[db.index()].slab_key];
-        let Some(number) = tree_of(&database.encoded(found).record()) else { return };
-        let tree = database.trees.remove(number);
-        if self.keeps_undo {
-            self.undo.keep_tree(db, database.encoded(found).bytes(), tree);
-        } else {
-            self.garbage.pruned.add(tree);
-        }
     }
 
     /// Counts a change that does not match its key and is skipped. That happens only after a repair has left a gap in

@@ -135,7 +135,7 @@ impl Directory {
         let mut apply = |change: Change<'_>| tables.apply_at(change, None);
         of.recover(&mut self.disk, before, until, &mut apply, &mut |_| {})?;
         let mut keys =
-            Vec::from_iter(tables.records().map(|(_, record)| char::from(record.key[0])));
+            Vec::from_iter(tables.keys.records().map(|(_, record)| char::from(record.key[0])));
         keys.sort_unstable();
         Ok(String::from_iter(keys))
     }

@@ -28,7 +28,7 @@ pub(crate) struct KeysInSlot<'a> {
 impl KeysInSlot<'_> {
     pub(crate) fn count(&self, reply: &mut ReplyWriter<'_>) {
         if let (Db::STRONG, db) = self.db {
-            return reply.integer(self.databases.strong.slot(db, self.slot.0).0 as i64);
+            return reply.integer(self.databases.strong.keys.slot(db, self.slot.0).0 as i64);
         }
         let mut count = 0;
         let is_whole = self.visit(|_| {
@@ -65,7 +65,7 @@ impl KeysInSlot<'_> {
             (record.visible(self.wall_ms).is_none() || look(record.key)) && seen < SEEN_MAX
         };
         let rest = match self.db {
-            (Db::STRONG, db) => self.databases.strong.page(db, self.slot.0, from, visit),
+            (Db::STRONG, db) => self.databases.strong.keys.page(db, self.slot.0, from, visit),
             (level, _) => self.databases.store.page(level, self.slot, from, visit),
         };
         rest.is_none()

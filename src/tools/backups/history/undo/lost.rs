@@ -172,8 +172,10 @@ impl Lost {
         record: Record<'_>,
         version: Option<Version>,
     ) -> io::Result<()> {
-        let collection =
-            tables.find(db, tables.key(record.key)).and_then(|found| tables.collection(db, found));
+        let collection = tables
+            .keys
+            .find(db, tables.keys.key(record.key))
+            .and_then(|found| tables.keys.collection(db, found));
         let value = match collection {
             None => Value::String(record.value.unwrap_or_default().to_vec()),
             // A repair has lost all elements.

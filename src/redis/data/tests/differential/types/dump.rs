@@ -297,5 +297,5 @@ fn what_expands_too_far_or_does_not_exist_here_is_refused() {
         let reply = ours(host, &with_payload("RESTORE a 0 <p>", &payload));
         assert!(String::from_utf8_lossy(&reply.bytes).contains(why), "{reply:?}");
     }
-    assert_eq!(host.tables.keys_and_bytes(), (0, 0));
+    assert_eq!(host.tables.keys.totals(), Default::default());
 }

@@ -91,9 +91,9 @@ impl Export {
 /// Returns what DUMP says of each key.
 fn keys_of(tables: &Tables) -> Option<Keys> {
     let mut keys = Keys::new();
-    for (db, record) in tables.records() {
+    for (db, record) in tables.keys.records() {
         let string = || Value::String(record.value.expect("a value").to_vec());
-        let value = tables.whole(db, record).collection.map_or_else(string, value_of);
+        let value = tables.keys.whole(db, record).collection.map_or_else(string, value_of);
         let value = match rdb::load(&rdb::dump(&value), u64::MAX).ok()? {
             Err(Unfit::Empty) => continue,
             loaded => loaded.ok()?,

@@ -180,8 +180,8 @@ fn many_fields_expire_at_once_and_are_removed_in_slices() {
     ask(host, "HSET h stays 1");
     ask(host, &format!("HSETEX h PX 10 FIELDS {COUNT} {}", each(0..COUNT, "f# v")));
     let stored = |tables: &Tables| {
-        let found = tables.find(StrongDb::FIRST, tables.key(b"h")).expect("the hash");
-        tables.collection(StrongDb::FIRST, found).expect("a hash").elements.len()
+        let found = tables.keys.find(StrongDb::FIRST, tables.keys.key(b"h")).expect("the hash");
+        tables.keys.collection(StrongDb::FIRST, found).expect("a hash").elements.len()
     };
     host.wall_ms += 9;
     while stored(&host.tables) > 1 {
@@ -193,7 +193,7 @@ fn many_fields_expire_at_once_and_are_removed_in_slices() {
         assert!((1..1000).contains(&(before - stored(&host.tables))));
         host.tables.forget_undo(host.tables.savepoint());
     }
-    assert!(!host.tables.has_expiring());
+    assert!(!host.tables.keys.has_expiring());
 }
 
 #[test]

@@ -179,13 +179,13 @@ impl Trial<'_> {
         assert_eq!(undone.digest(), *digest, "undo");
         tables.forget_undo(tables.savepoint());
         [&undone, copy, &self.follower, tables].into_iter().for_each(Tables::check);
-        [&mut self.follower, tables].into_iter().for_each(Tables::free_garbage);
+        [&mut self.follower, tables].into_iter().for_each(|it| it.old_values.garbage.free_some());
         (self.start, self.export) = (start(tables), Export::begin(tables, Dialect::Redis));
     }
 }
 
 fn start(tables: &mut Tables) -> (Savepoint, u128, SnapshotId, Tables) {
-    let mut copy = Tables::new(tables.slots(), 7);
+    let mut copy = Tables::new(tables.keys.slots(), 7);
     copy.reset(tables.version());
     (tables.savepoint(), tables.digest(), tables.begin_snapshot(), copy)
 }

@@ -1,0 +1,162 @@
+//! [`OldValues`] holds what the keys no longer have: for undo, for open snapshots, and until it is freed.
+
+use slab::Slab;
+
+use super::{
+    change::StrongDb,
+    collection::tree_of,
+    database::Found,
+    keys::Keys,
+    snapshot::{Snapshot, SnapshotId},
+    undo::Undo,
+    whole::{SharedKey, SharedValue},
+};
+use crate::{garbage::Garbage, key::Key, large::Large, sequence::Tree};
+use base::record::Version;
+
+/// Undo copies a record below this size instead of sharing it, so that a new value of the same size can still be
+/// written in place.
+const KEPT_SIZE_MIN: usize = 16 * 1024;
+
+#[derive(Clone, Debug, Default)]
+pub struct OldValues {
+    pub(super) undo: Undo,
+    /// Whether changes record undo so that they can be rolled back, which a leader needs.
+    pub keeps_undo: bool,
+    pub(super) snapshots: Slab<Snapshot>,
+    pub garbage: Garbage,
+}
+
+impl OldValues {
+    /// # Panics
+    /// If the snapshot has ended.
+    pub fn snapshot(&mut self, id: SnapshotId) -> &mut Snapshot {
+        &mut self.snapshots[id.0]
+    }
+
+    #[must_use]
+    pub fn has_snapshots(&self) -> bool {
+        !self.snapshots.is_empty()
+    }
+
+    /// Returns the number of bytes that snapshots hold.
+    #[must_use]
+    pub fn saved_size(&self) -> usize {
+        self.snapshots.iter().map(|(_, snapshot)| snapshot.memory()).sum()
+    }
+
+    /// Queues a clone of a tree that is not needed any more to be freed.
+    pub fn discard(&mut self, tree: Tree) {
+        self.garbage.pruned.add(tree);
+    }
+
+    /// Drops a key. Its tree is freed incrementally.
+    pub fn release_shared_key(&mut self, key: SharedKey) {
+        if let SharedValue::Tree(unfolding) = key.0 {
+            self.discard(unfolding.tree);
+        }
+    }
+
+    /// Returns the undo log, if changes must be recorded in it.
+    #[inline(always)]
+    pub(super) fn recording(&mut self) -> Option<&mut Undo> {
+        self.keeps_undo.then_some(&mut self.undo)
+    }
+
+    /// Offers a record that is about to change to the open snapshots, which save it if they still need it.
+    #[inline(always)]
+    pub(super) fn on_change(&mut self, keys: &Keys, db: StrongDb, key: Key<'_>, found: Found) {
+        if !self.snapshots.is_empty() {
+            let (at, database) = ((keys.slab_key(db), key), keys.database(db));
+            self.snapshots.iter_mut().for_each(|(_, it)| it.on_change(at, database, found));
+        }
+    }
+
+    /// Tells the open snapshots that a key is getting a record with this version.
+    #[inline(always)]
+    pub(super) fn on_store(&mut self, keys: &Keys, db: StrongDb, key: Key<'_>, version: Version) {
+        if !self.snapshots.is_empty() {
+            let at = (keys.slab_key(db), key);
+            self.snapshots.iter_mut().for_each(|(_, snapshot)| snapshot.on_store(at, version));
+        }
+    }
+
+    /// Records the undo for a key whose record is about to be replaced by one of `size` bytes, or removed. Takes the
+    /// record's tree out of its database.
+    #[inline(always)]
+    pub(super) fn retire(
+        &mut self,
+        keys: &mut Keys,
+        (db, key): (StrongDb, Key<'_>),
+        found: Option<Found>,
+        size: usize,
+    ) {
+        let database = keys.database(db);
+        if let Some(found) = found
+            && let Some(number) = tree_of(&database.encoded(found).record())
+        {
+            return self.retire_tree(keys, db, found, number);
+        }
+        let Some(undo) = self.recording() else { return };
+        let Some(found) = found else { return undo.note(db, key.bytes, None) };
+        let is_kept = |current: &Large| current.bytes().len() != size || size >= KEPT_SIZE_MIN;
+        match database.large(found) {
+            Some(current) if is_kept(current) => undo.keep(db, current),
+            _ => undo.note(db, key.bytes, Some(database.encoded(found).bytes())),
+        }
+    }
+
+    fn retire_tree(&mut self, keys: &mut Keys, db: StrongDb, found: Found, number: usize) {
+        let tree = keys.trees_mut(keys.slab_key(db)).remove(number);
+        match self.recording() {
+            Some(undo) => undo.keep_tree(db, keys.database(db).encoded(found).bytes(), tree),
+            None => self.discard(tree),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::strong::{
+        Change, Metadata,
+        keys::tests::{DB, put, string},
+        undo::UndoEntry,
+    };
+
+    #[test]
+    fn undo_copies_a_small_record_shares_a_large_one_and_is_recorded_only_on_request() {
+        let (mut keys, mut old) = (Keys::new(4, 1), OldValues::default());
+        put(&mut keys, string(b"small", b"v", 1));
+        put(&mut keys, string(b"large", &[7; KEPT_SIZE_MIN], 2));
+        let mut retire = |name: &[u8], keeps_undo| {
+            let key = keys.key(name);
+            let found = keys.find(DB, key);
+            old.keeps_undo = keeps_undo;
+            old.retire(&mut keys, (DB, key), found, 0);
+            old.undo.pop()
+        };
+        assert!(retire(b"small", false).is_none());
+        assert!(matches!(retire(b"new", true), Some(UndoEntry::Remove(_, key)) if key == b"new"));
+        assert!(matches!(retire(b"small", true), Some(UndoEntry::Restore(..))));
+        assert!(matches!(retire(b"large", true), Some(UndoEntry::RestoreLarge(..))));
+    }
+
+    #[test]
+    fn an_open_snapshot_keeps_the_value_from_before_a_change() {
+        let (mut keys, mut old) = (Keys::new(4, 1), OldValues::default());
+        let (before, key) = (string(b"a", b"old", 1), keys.key(b"a"));
+        put(&mut keys, before);
+        let snapshot = Snapshot::new(before.version, &mut keys, &Metadata::default());
+        let id = SnapshotId(old.snapshots.insert(snapshot));
+        old.on_change(&keys, DB, key, keys.find(DB, key).unwrap());
+        put(&mut keys, string(b"a", b"new", 2));
+        assert!(old.saved_size() >= before.encoded_size());
+        let mut shown = 0;
+        assert!(old.snapshot(id).read(&mut keys, &mut Default::default(), usize::MAX, |change| {
+            assert_eq!(change, Change::Put { db: DB, record: before });
+            shown += 1;
+        }));
+        assert_eq!((shown, old.saved_size()), (1, 0));
+    }
+}
