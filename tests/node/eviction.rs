@@ -58,7 +58,11 @@ impl Cache {
     fn left(&mut self, prefix: &str) -> usize {
         assert!(self.cluster.advance_until(Millis(60_000), Cluster::agrees));
         let databases = self.cluster.node(0).expect("it is up").databases();
-        assert!(databases.memory().0 <= LIMIT + LIMIT / 16, "{:?}", databases.memory());
+        assert!(
+            databases.resident_bytes().0 <= LIMIT + LIMIT / 16,
+            "{:?}",
+            databases.resident_bytes()
+        );
         let strong = databases.strong.keys.records().map(|(_, record)| record);
         let values =
             databases.store.records(self.db).chain(strong).filter(|record| record.value.is_some());
@@ -172,9 +176,9 @@ fn a_cache_stays_full_and_its_tombstones_few_while_a_node_is_down() {
                 (0..2).map(|node| cache.cluster.node(node).expect("it is up").databases())
             {
                 assert!(
-                    databases.memory().1 < 2 * TOMBSTONES,
+                    databases.resident_bytes().1 < 2 * TOMBSTONES,
                     "{db:?}, round {round}: {:?}",
-                    databases.memory()
+                    databases.resident_bytes()
                 );
             }
         }

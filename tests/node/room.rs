@@ -124,7 +124,7 @@ fn moves_only_into_room(db: Db, limits: Limits, memory: u64, disk: u64) {
         leave_disk(stage, 1, disk);
     };
     let has_value = |stage: &Stage, node| {
-        stage.cluster.node(node).expect("it is up").databases().bytes(db) > 200_000
+        stage.cluster.node(node).expect("it is up").databases().stored_bytes(db) > 200_000
     };
     assert_eq!(stage.ask_in(db.number(), 0, &format!("*3;$3;SET;$3;K2;$200000;{value}")), "+OK");
     set_room(&mut stage, memory, disk);
@@ -218,7 +218,7 @@ fn a_pipeline_in_a_weaker_database_stops_before_the_disk_is_full() {
 
 /// Returns the bytes of the records of a database at the node that has most.
 fn most_bytes(stage: &Stage, db: Db) -> u64 {
-    let bytes = |id| stage.cluster.node(id).expect("it is up").databases().bytes(db);
+    let bytes = |id| stage.cluster.node(id).expect("it is up").databases().stored_bytes(db);
     (0..stage.cluster.len()).map(bytes).max().unwrap_or(0)
 }
 

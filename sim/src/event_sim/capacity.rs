@@ -62,7 +62,7 @@ impl World<'_> {
     /// Returns the most bytes of data that a member of the cluster of `node` has.
     pub(super) fn used_in_cluster_of(&self, node: usize) -> u64 {
         let members = self.case.cluster_of(node).filter_map(|member| self.node(member));
-        members.map(|node| node.databases().memory().0).max().unwrap_or(0)
+        members.map(|node| node.databases().resident_bytes().0).max().unwrap_or(0)
     }
 
     /// Fills or frees the disk of `node`, or with `whole_shard` those of all members of its cluster.
@@ -232,7 +232,7 @@ impl World<'_> {
             }
             Resource::Memory | Resource::Process => {
                 // Nodes with the same keys may count different sizes, and the leader decides by its own.
-                let bytes = node.databases().memory().0 + room;
+                let bytes = node.databases().resident_bytes().0 + room;
                 host.memory_limit = MemoryLimit { bytes, evicts: false };
                 // A standby also takes all that the shards of its source have room for.
                 EXCESS + sources as u64 * (room + EXCESS)
@@ -246,7 +246,7 @@ impl World<'_> {
 /// Returns the bytes that a node's keys and values take. Memory has a cost for each key that a disk has not.
 fn size_in(resource: Resource, node: &Node) -> u64 {
     match resource {
-        Resource::Disk => Db::ALL.into_iter().map(|db| node.databases().bytes(db)).sum(),
-        Resource::Memory | Resource::Process => node.databases().memory().0,
+        Resource::Disk => Db::ALL.into_iter().map(|db| node.databases().stored_bytes(db)).sum(),
+        Resource::Memory | Resource::Process => node.databases().resident_bytes().0,
     }
 }

@@ -60,7 +60,7 @@ pub(super) fn create_oversized_index(world: &mut World<'_>) -> Result<(), Failur
         }
         world.advance(step_ms)?;
         for (id, limit) in limits.iter().enumerate() {
-            let used = world.node(id).map_or(0, |node| node.databases().memory().0);
+            let used = world.node(id).map_or(0, |node| node.databases().resident_bytes().0);
             if used > limit + EXCESS.max(limit / 8) + OVERSHOOT {
                 let detail =
                     format!("n{id} has {used} bytes with its indexes, and a limit of {limit}");

@@ -50,15 +50,15 @@ impl<'a> Databases<'a> {
         self.store.expiring(db) + strong.sum::<u64>()
     }
 
-    /// Bytes of all records, tombstones included, without the overhead of tables and allocator.
+    /// Returns the size of all records, tombstones included, as a checkpoint stores them.
     #[inline]
-    pub fn bytes(self, db: Db) -> u64 {
-        self.store.bytes(db) + self.strong_totals(db).bytes
+    pub fn stored_bytes(self, db: Db) -> u64 {
+        self.store.bytes(db) + self.strong_totals(db).stored_bytes
     }
 
-    /// Returns the bytes of memory used by (values, tombstones) in all databases that clients can use.
+    /// Returns what (values, tombstones) count against the memory limit, in all databases that clients can use.
     #[inline]
-    pub fn memory(self) -> (u64, u64) {
+    pub fn resident_bytes(self) -> (u64, u64) {
         let (values, tombstones) = self.store.memory();
         (values + self.strong.memory(), tombstones)
     }

@@ -19,7 +19,7 @@ use crate::{
     large::Large,
     occupancy::Occupancy,
     sequence::{Pack, Sequence, Tree},
-    table::Table,
+    table::{RECORD_COST, Table},
 };
 use base::{
     probe::{Mutant, planted},
@@ -59,8 +59,10 @@ const DEADLINE_COST: usize = 16 * EXPIRED_COST;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub keys: u64,
-    /// Size of the records and their elements, without the overhead of tables and allocator.
-    pub bytes: u64,
+    /// The size of the records and their elements, from which that of a checkpoint or a slot move is estimated.
+    pub stored_bytes: u64,
+    /// What the records and their elements count against the memory limit.
+    pub resident_bytes: u64,
     pub expiring: u64,
     /// The sum of the expiry times of the `expiring` keys, in Unix milliseconds.
     pub ends: u128,
@@ -73,7 +75,8 @@ pub struct Counts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     pub keys: u64,
-    pub bytes: u64,
+    pub stored_bytes: u64,
+    pub resident_bytes: u64,
 }
 
 /// The location of a key's record. Valid only until the next change.
@@ -89,9 +92,16 @@ impl Counts {
     }
 
     #[inline(always)]
+    const fn resize(&mut self, by: i64) {
+        self.stored_bytes = self.stored_bytes.wrapping_add_signed(by);
+        self.resident_bytes = self.resident_bytes.wrapping_add_signed(by);
+    }
+
+    #[inline(always)]
     fn change(&mut self, record: &Record<'_>, by: i64) {
         self.keys = self.keys.wrapping_add_signed(by);
-        self.bytes = self.bytes.wrapping_add_signed(by * stored_size(record) as i64);
+        self.resize(by * stored_size(record) as i64);
+        self.resident_bytes = self.resident_bytes.wrapping_add_signed(by * RECORD_COST as i64);
         if let Some(end) = record.expires_at_ms {
             self.expiring = self.expiring.wrapping_add_signed(by);
             self.ends = self.ends.wrapping_add_signed(i128::from(by) * i128::from(end));
@@ -108,13 +118,15 @@ impl Totals {
     #[inline(always)]
     pub(super) const fn add(&mut self, counts: &Counts) {
         self.keys += counts.keys;
-        self.bytes += counts.bytes;
+        self.stored_bytes += counts.stored_bytes;
+        self.resident_bytes += counts.resident_bytes;
     }
 
     #[inline(always)]
     pub(super) const fn subtract(&mut self, counts: &Counts) {
         self.keys -= counts.keys;
-        self.bytes -= counts.bytes;
+        self.stored_bytes -= counts.stored_bytes;
+        self.resident_bytes -= counts.resident_bytes;
     }
 }
 
@@ -274,7 +286,7 @@ impl Database {
         bytes[version_at..][..size_of::<Version>()]
             .copy_from_slice(&version.to_bits().to_le_bytes());
         set_tree_size(&mut bytes[..size], new);
-        self.counts.bytes = self.counts.bytes + new - old;
+        self.counts.resize(new as i64 - old as i64);
         self.newest = self.newest.max(version);
     }
 
@@ -284,7 +296,7 @@ impl Database {
         self.counts.change(&self.arena.get(handle).record(), -1);
         patch.apply_to(self.arena.large_mut(handle).expect("a large record"));
         self.count_in(key, found, &patch.part);
-        self.counts.bytes += (patch.encoded_size() - patch.part.encoded_size()) as u64;
+        self.counts.resize((patch.encoded_size() - patch.part.encoded_size()) as i64);
     }
 
     #[inline(always)]

@@ -632,7 +632,8 @@ pub(super) mod tests {
         let key = keys.key(b"b");
         keys.remove(DB, key, keys.find(DB, key).unwrap());
         let totals = keys.totals();
-        assert_eq!((totals.keys, totals.bytes), (1, last.encoded_size() as u64));
+        assert_eq!((totals.keys, totals.stored_bytes), (1, last.encoded_size() as u64));
+        assert_eq!(totals.resident_bytes, totals.stored_bytes + crate::RECORD_COST as u64);
 
         let empty = keys.add_empty(DB, Version::from_bits(4), false);
         let old = keys.bind(DB, empty);

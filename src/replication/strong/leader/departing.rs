@@ -498,7 +498,7 @@ fn first_slots(slots: Slots, tables: &Tables) -> Slots {
     let (mut end, mut size) = (slots.start, 0);
     while end < last && size < MOVE_SIZE {
         let count: usize = StrongDb::all().map(|db| tables.keys.slot(db, end).0).sum();
-        (end, size) = (end + 1, size + count as u64 * (all.bytes / all.keys.max(1)));
+        (end, size) = (end + 1, size + count as u64 * (all.stored_bytes / all.keys.max(1)));
     }
     slots.start..end
 }

@@ -306,7 +306,7 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
     };
     let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
     let full = node.capacity.is_out_of_memory(databases, &of_strong(databases, settings)).then(|| {
-        if counted > databases.memory().0 {
+        if counted > databases.resident_bytes().0 {
             let text = "tombstones fill max-memory, so writes are refused; they wait for members that are \
                         down: start these, or raise the limit";
             return (Kind::MemoryFull, text.to_owned());

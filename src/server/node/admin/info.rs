@@ -191,7 +191,7 @@ fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
     let (databases, settings) = (node.databases(), &node.monitoring.observer.settings);
     let counted = capacity::counted(databases);
     node.monitoring.stats.load.write_memory(counted, settings.memory_max, text);
-    let bytes: u64 = Db::ALL.into_iter().map(|db| databases.bytes(db)).sum();
+    let bytes: u64 = Db::ALL.into_iter().map(|db| databases.stored_bytes(db)).sum();
     // Keys, values and versions, without the overhead of tables and buffers.
     line(text, format_args!("used_memory_dataset:{bytes}"));
     line(text, format_args!("number_of_cached_scripts:{}", node.clients.accounts.scripts.len()));

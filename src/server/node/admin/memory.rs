@@ -48,7 +48,7 @@ pub(crate) struct Account {
 /// Returns the bytes in use for each purpose. Including `other`, they add up to the memory of the process.
 pub(super) fn memory_by_purpose(node: &Node) -> [(&'static str, u64); 8] {
     let Account { resident, usage, peers, buffers, log, undo, .. } = account(node);
-    let (values, dead) = node.databases().memory();
+    let (values, dead) = node.databases().resident_bytes();
     let known = values + dead + usage + peers + buffers + log + undo;
     [
         ("data", values),
@@ -115,7 +115,7 @@ pub(crate) fn account(node: &Node) -> Account {
         records,
         keys: sum(|databases, db| databases.visible(db)),
         tombstones: sum(|databases, db| databases.store.tombstones(db)),
-        dataset: sum(|databases, db| databases.bytes(db)),
+        dataset: sum(|databases, db| databases.stored_bytes(db)),
     }
 }
 

@@ -282,5 +282,5 @@ pub(crate) fn entries_size(databases: Databases<'_>) -> u64 {
 }
 
 fn records_size(databases: Databases<'_>) -> u64 {
-    Db::STORED.into_iter().map(|db| databases.bytes(db)).sum()
+    Db::STORED.into_iter().map(|db| databases.stored_bytes(db)).sum()
 }

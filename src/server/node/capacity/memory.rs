@@ -10,7 +10,7 @@ const TOMBSTONES_FREE: u64 = 64 << 20;
 
 /// Returns the bytes that count against the memory limit. The result is the same on all replicas with the same data.
 pub(crate) fn counted(databases: Databases<'_>) -> u64 {
-    let (values, tombstones) = databases.memory();
+    let (values, tombstones) = databases.resident_bytes();
     values + tombstones.saturating_sub(TOMBSTONES_FREE)
 }
 
@@ -23,13 +23,13 @@ pub(super) fn excess(databases: Databases<'_>, settings: &Settings) -> u64 {
 /// Like `counted`, but tombstones crowd out at most half of `limit`: each eviction creates another tombstone, so
 /// evicting further would only empty a cache.
 pub(super) fn charged(databases: Databases<'_>, limit: u64) -> u64 {
-    counted(databases).min(databases.memory().0 + limit / 2)
+    counted(databases).min(databases.resident_bytes().0 + limit / 2)
 }
 
 /// Whether the limit is exceeded because tombstones take more than half of it.
 pub(super) fn has_too_many_tombstones(databases: Databases<'_>, settings: &Settings) -> bool {
     let (limit, counted) = (settings.data_limit(), counted(databases));
-    limit > 0 && counted > limit && counted - databases.memory().0 > limit / 2
+    limit > 0 && counted > limit && counted - databases.resident_bytes().0 > limit / 2
 }
 
 /// Returns the settings that limit the strong databases. A standby must take all that its source has acknowledged, and

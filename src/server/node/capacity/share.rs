@@ -83,5 +83,5 @@ pub(super) const fn room_for(size: i64) -> i64 {
 }
 
 pub(super) fn size_of_records(databases: Databases<'_>) -> u64 {
-    databases.bytes(Db::QUORUM) + databases.bytes(Db::EVENTUAL)
+    databases.stored_bytes(Db::QUORUM) + databases.stored_bytes(Db::EVENTUAL)
 }

@@ -200,7 +200,7 @@ impl Node {
     }
 
     fn ledger(&self) -> Ledger {
-        let (values, tombstones) = self.databases().memory();
+        let (values, tombstones) = self.databases().resident_bytes();
         let outboxes: usize = self.replica.streams().map(|stream| stream.outbox().len()).sum();
         let unwritten = outboxes + self.links.unsent_size() + self.group_commit.gathered();
         let table = &self.clients.table;

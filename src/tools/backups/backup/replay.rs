@@ -202,7 +202,7 @@ impl<'a> Replayer<'a> {
                 let group = self.groups.of(key);
                 self.is_mixed = *self.first_group.get_or_insert(group) != group;
             }
-            let is_full = self.is_mixed && self.tables.keys.totals().bytes > self.memory_max;
+            let is_full = self.is_mixed && self.tables.keys.totals().stored_bytes > self.memory_max;
             return if is_full { self.spill() } else { Ok(()) };
         }
         let mut encoded = Vec::new();
@@ -565,7 +565,7 @@ mod tests {
                 };
                 tables.apply_at(change, None);
                 replayer.change(change).unwrap();
-                assert!(replayer.tables.keys.counts(db).bytes <= memory_max);
+                assert!(replayer.tables.keys.counts(db).stored_bytes <= memory_max);
             }
             let (mut reader, version) = (BackupReader::default(), tables.version());
             let mut check_and_remove = |entry: Entry<'_>, _| {
@@ -690,7 +690,7 @@ mod tests {
                 let FinalState::Strong(held, db, record) = state else { panic!("not strong") };
                 assert_eq!(tables.keys.get(db, record.key), Some(record));
                 // One name may be in both databases.
-                assert!(held.keys.totals().bytes <= memory_max.max(5000));
+                assert!(held.keys.totals().stored_bytes <= memory_max.max(5000));
                 left -= 1;
                 Ok(())
             };

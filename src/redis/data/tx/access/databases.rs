@@ -81,7 +81,7 @@ impl Tx<'_> {
             return;
         }
         // A slot move in progress must be able to tell a flush from other deletions.
-        if counts.bytes > u64::from(slots) * DELETED_PER_SLOT || self.scope.is_sharded {
+        if counts.stored_bytes > u64::from(slots) * DELETED_PER_SLOT || self.scope.is_sharded {
             self.charge(slots as usize / SLOTS_PER_KEY, 0);
             self.on_change_of_all(db);
             return self.change(None, |_, version| Change::Flush { db, version });

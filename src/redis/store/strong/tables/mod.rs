@@ -12,7 +12,7 @@ use super::{
     metadata::Metadata,
     old_values::OldValues,
 };
-use crate::{key::Key, sequence::Tree, table::RECORD_COST};
+use crate::{key::Key, sequence::Tree};
 use base::record::Version;
 use search::Cursors;
 
@@ -113,7 +113,7 @@ impl Tables {
     #[inline(always)]
     #[must_use]
     pub const fn memory(&self) -> u64 {
-        let keys = self.keys.totals().bytes + self.keys.totals().keys * RECORD_COST as u64;
+        let keys = self.keys.totals().resident_bytes;
         keys + self.metadata.libraries().size() as u64 + self.indexes.memory()
     }
 
