@@ -19,7 +19,7 @@ const SPARE_PART: usize = 8;
 const KEY_ROOM_PART: usize = 256;
 
 #[derive(Clone, Debug)]
-pub(super) struct Large {
+pub struct Large {
     /// Unused bytes up to `start`, and then exactly the encoded record.
     allocation: Arc<Vec<u8>>,
     start: usize,

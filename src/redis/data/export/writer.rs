@@ -90,10 +90,7 @@ impl RdbWriter {
 
     /// Releases all that the writer holds in the tables. Does nothing if the file is complete.
     pub fn abandon(&mut self, tables: &mut Tables) {
-        self.large
-            .take()
-            .into_iter()
-            .for_each(|(key, _)| tables.old_values.release_shared_key(key));
+        self.large.take().into_iter().for_each(|(key, _)| tables.old_values.discard_key(key));
         self.snapshot.take().into_iter().for_each(|id| tables.end_snapshot(id));
         (self.encoder, self.header, self.libraries) = Default::default();
     }
@@ -101,7 +98,7 @@ impl RdbWriter {
     /// Releases the large key if it is written, and takes the next one that waits in the snapshot.
     fn advance_large(&mut self, tables: &mut Tables) {
         if let Some((key, _)) = self.large.take_if(|(_, cursor)| cursor.is_done()) {
-            tables.old_values.release_shared_key(key);
+            tables.old_values.discard_key(key);
         }
         if self.large.is_none()
             && let Some(key) =

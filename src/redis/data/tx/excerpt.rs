@@ -11,8 +11,8 @@ use std::{
 };
 
 use crate::store::{
-    sequence::{Elements, Sequence, Tree},
-    strong::{Collection, CollectionHeader, Tables},
+    sequence::{Elements, Sequence},
+    strong::{Collection, SharedValue, Tables},
 };
 use base::{
     buffer::OutBuf,
@@ -27,8 +27,7 @@ pub(crate) type Ranks = (Range<usize>, bool);
 
 #[derive(Clone, Debug)]
 pub struct Excerpt {
-    head: CollectionHeader,
-    tree: Tree,
+    tree: SharedValue,
     /// The ranks of the elements that are not written yet.
     left: Ranks,
     show: Show,
@@ -47,7 +46,7 @@ pub(crate) struct Slice<'a, 'r, 'out> {
 
 impl Hash for Excerpt {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.head, self.tree.size(), &self.left).hash(state);
+        (collection_of(&self.tree).head, self.kept(), &self.left).hash(state);
     }
 }
 
@@ -82,20 +81,20 @@ impl Excerpt {
         };
         reply
             .end_list(|reply| write(held, &mut (last..last + 1, false), show, (reply, usize::MAX)));
-        let (tree, style) = (tree.clone(), reply.style());
-        Some(Self { head: held.head, tree, left: (left, is_reverse), show, style })
+        let (tree, style) = (SharedValue::Tree(held.head, tree.clone()), reply.style());
+        Some(Self { tree, left: (left, is_reverse), show, style })
     }
 
     /// Returns the number of bytes that the excerpt keeps allocated if its collection is deleted.
     #[must_use]
-    pub const fn kept(&self) -> usize {
-        self.tree.size()
+    pub fn kept(&self) -> usize {
+        collection_of(&self.tree).elements.size()
     }
 
     /// Estimates the bytes that are not written yet, as their elements' share of the collection.
     #[must_use]
     pub fn expected_size(&self) -> usize {
-        self.tree.size() / self.tree.len().max(1) * self.left.0.len()
+        self.kept() / collection_of(&self.tree).elements.len().max(1) * self.left.0.len()
     }
 
     #[must_use]
@@ -105,7 +104,7 @@ impl Excerpt {
 
     /// Appends elements until about `size` bytes are written, or none is left.
     pub fn write(&mut self, size: usize, out: &mut OutBuf) {
-        let held = Collection { head: self.head, elements: Sequence::Tree(&self.tree) };
+        let held = collection_of(&self.tree);
         let end = out.len().saturating_add(size);
         write(held, &mut self.left, self.show, (&mut ReplyWriter::new(out, self.style), end));
     }
@@ -114,6 +113,10 @@ impl Excerpt {
     pub fn discard(self, tables: &mut Tables) {
         tables.old_values.discard(self.tree);
     }
+}
+
+const fn collection_of(tree: &SharedValue) -> Collection<'_> {
+    tree.collection().expect("an excerpt is of a tree")
 }
 
 /// Writes elements until the reply has size `end`, and removes their ranks from `left`.

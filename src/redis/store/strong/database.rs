@@ -10,6 +10,7 @@ use super::{
     },
     expiry::ExpiryBounds,
     patch::Patch,
+    whole::SharedValue,
 };
 use crate::{
     arena::{Arena, Handle},
@@ -210,6 +211,16 @@ impl Database {
 
     pub(super) fn large(&self, found: Found) -> Option<&Large> {
         self.arena.large(found.handle)
+    }
+
+    /// Returns a tree or a large record without copying it, and `None` for any other record.
+    pub(super) fn share(&self, found: Found) -> Option<SharedValue> {
+        match CollectionHeader::of(&self.encoded(found).record()) {
+            Some((head, Storage::Tree { number, .. })) => {
+                Some(SharedValue::Tree(head, self.trees[number].clone()))
+            }
+            _ => self.large(found).cloned().map(SharedValue::Record),
+        }
     }
 
     /// Prefetches the key's slot, the first of the three memory loads that a lookup waits for: slot, bucket and record.

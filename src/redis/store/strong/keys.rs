@@ -16,7 +16,7 @@ use super::{
     patch::Patch,
     quiet::QuietEdits,
     unfold::Unfolding,
-    whole::{SharedKey, SharedValue, WholeKey},
+    whole::{SharedKey, WholeKey},
 };
 use crate::{
     cursor::PageCursor,
@@ -177,20 +177,14 @@ impl Keys {
     pub fn shared_key(&self, db: StrongDb, key: &[u8]) -> Option<SharedKey> {
         let database = self.database(db);
         let (found, current) = database.find_encoded(self.key(key))?;
-        let record = current.record();
-        Some(SharedKey(match (tree_of(&record), database.large(found)) {
-            (Some(at), _) => {
-                SharedValue::Tree(Unfolding::new(db, &record, database.trees[at].clone()))
-            }
-            (None, Some(large)) => SharedValue::String(db, large.clone()),
-            (None, None) => SharedValue::Copy(db, current.bytes().into()),
-        }))
+        Some(SharedKey::new(db, current, database.share(found)))
     }
 
     /// Passes changes of bounded size to `show` that rebuild one key. `record` is the key's current record.
     pub fn unfold(&self, db: StrongDb, record: Record<'_>, mut show: impl FnMut(Change<'_>)) {
         let Some(number) = tree_of(&record) else { return show(Change::Put { db, record }) };
-        let mut unfolding = Unfolding::new(db, &record, self.database(db).trees[number].clone());
+        let key = self.shared_key(db, record.key).expect("the record is current");
+        let mut unfolding = Unfolding::new(key, number);
         while !unfolding.is_done() {
             unfolding.step(usize::MAX, &mut PendingLargeChanges::nothing(), &mut show);
         }

@@ -26,7 +26,7 @@
 //! | `in_flight` | the keys that a follower's unapplied entries change |
 //! | `snapshot` | a snapshot of all keys, which is read in slices while they change |
 //! | `unfold` | a large collection as changes of bounded size |
-//! | `whole` | a key with all that it holds |
+//! | `whole` | a key with all that it holds, and the handle of a shared old value |
 //! | `old_values` | undo, the open snapshots and the garbage together |
 //! | `tables` | all of these together |
 
@@ -84,7 +84,7 @@ pub use old_values::OldValues;
 pub use snapshot::{Snapshot, SnapshotId};
 pub use tables::{Savepoint, Tables};
 pub use users::LoggedUsers;
-pub use whole::{SharedKey, WholeKey};
+pub use whole::{SharedKey, SharedValue, WholeKey};
 
 #[cfg(test)]
 mod large_tests;

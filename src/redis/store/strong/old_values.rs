@@ -4,14 +4,14 @@ use slab::Slab;
 
 use super::{
     change::StrongDb,
-    collection::tree_of,
+    collection::{CollectionHeader, Storage},
     database::Found,
     keys::Keys,
     snapshot::{Snapshot, SnapshotId},
     undo::Undo,
     whole::{SharedKey, SharedValue},
 };
-use crate::{garbage::Garbage, key::Key, large::Large, sequence::Tree};
+use crate::{garbage::Garbage, key::Key, large::Large};
 use base::record::Version;
 
 /// Undo copies a record below this size instead of sharing it, so that a new value of the same size can still be
@@ -45,16 +45,14 @@ impl OldValues {
         self.snapshots.iter().map(|(_, snapshot)| snapshot.memory()).sum()
     }
 
-    /// Queues a clone of a tree that is not needed any more to be freed.
-    pub fn discard(&mut self, tree: Tree) {
-        self.garbage.pruned.add(tree);
+    /// Drops a value. A tree is freed incrementally.
+    pub fn discard(&mut self, value: SharedValue) {
+        value.into_tree().into_iter().for_each(|tree| self.garbage.pruned.add(tree));
     }
 
-    /// Drops a key. Its tree is freed incrementally.
-    pub fn release_shared_key(&mut self, key: SharedKey) {
-        if let SharedValue::Tree(unfolding) = key.0 {
-            self.discard(unfolding.tree);
-        }
+    /// Like [`OldValues::discard`], for a whole key.
+    pub fn discard_key(&mut self, key: SharedKey) {
+        key.discard(&mut self.garbage.pruned);
     }
 
     /// Returns the undo log, if changes must be recorded in it.
@@ -93,23 +91,30 @@ impl OldValues {
     ) {
         let database = keys.database(db);
         if let Some(found) = found
-            && let Some(number) = tree_of(&database.encoded(found).record())
+            && let Some((head, Storage::Tree { number, .. })) =
+                CollectionHeader::of(&database.encoded(found).record())
         {
-            return self.retire_tree(keys, db, found, number);
+            let tree = keys.trees_mut(keys.slab_key(db)).remove(number);
+            return self.retire_tree(
+                db,
+                keys.database(db).encoded(found).bytes(),
+                SharedValue::Tree(head, tree),
+            );
         }
         let Some(undo) = self.recording() else { return };
         let Some(found) = found else { return undo.note(db, key.bytes, None) };
         let is_kept = |current: &Large| current.bytes().len() != size || size >= KEPT_SIZE_MIN;
         match database.large(found) {
-            Some(current) if is_kept(current) => undo.keep(db, current),
+            Some(current) if is_kept(current) => {
+                undo.keep(db, &[], SharedValue::Record(current.clone()))
+            }
             _ => undo.note(db, key.bytes, Some(database.encoded(found).bytes())),
         }
     }
 
-    fn retire_tree(&mut self, keys: &mut Keys, db: StrongDb, found: Found, number: usize) {
-        let tree = keys.trees_mut(keys.slab_key(db)).remove(number);
+    fn retire_tree(&mut self, db: StrongDb, record: &[u8], tree: SharedValue) {
         match self.recording() {
-            Some(undo) => undo.keep_tree(db, keys.database(db).encoded(found).bytes(), tree),
+            Some(undo) => undo.keep(db, record, tree),
             None => self.discard(tree),
         }
     }
@@ -139,7 +144,7 @@ mod tests {
         assert!(retire(b"small", false).is_none());
         assert!(matches!(retire(b"new", true), Some(UndoEntry::Remove(_, key)) if key == b"new"));
         assert!(matches!(retire(b"small", true), Some(UndoEntry::Restore(..))));
-        assert!(matches!(retire(b"large", true), Some(UndoEntry::RestoreLarge(..))));
+        assert!(matches!(retire(b"large", true), Some(UndoEntry::RestoreShared(..))));
     }
 
     #[test]

@@ -27,7 +27,7 @@ use super::{
     users::UnreadUsers,
     whole::{SharedKey, SharedValue, WholeKey},
 };
-use crate::{garbage::Garbage, key::Key, large::Large, sequence::Pruned, table::fingerprint};
+use crate::{garbage::Garbage, key::Key, sequence::Pruned, table::fingerprint};
 use base::{
     probe::{Mutant, planted},
     record::{Record, Version},
@@ -78,7 +78,7 @@ pub struct Snapshot {
     saved: SavedRecords,
     /// The large records that were saved before a change, shared rather than copied. `kept_size` is the sum of their
     /// sizes.
-    kept: VecDeque<(StrongDb, Large)>,
+    kept: VecDeque<SharedKey>,
     kept_size: usize,
     /// Trees that are waiting to be emitted, because the reader has reached them or they were saved before a change.
     trees: VecDeque<Unfolding>,
@@ -155,7 +155,8 @@ impl Snapshot {
     }
 
     pub(super) fn end(self, keys: &mut Keys, garbage: &mut Garbage) {
-        garbage.add_trees(self.trees.into_iter().map(|left| left.tree).enumerate().collect());
+        let trees = self.trees.into_iter().filter_map(|left| left.key.value?.into_tree());
+        garbage.add_trees(trees.enumerate().collect());
         self.slab_keys.into_iter().for_each(|slab_key| keys.release(slab_key, garbage));
     }
 
@@ -206,14 +207,13 @@ impl Snapshot {
 
     /// Queues a tree or a large string without copying it. Returns false for any other record.
     fn share(&mut self, db: StrongDb, database: &Database, found: Found) -> bool {
-        let record = database.encoded(found).record();
-        if let Some(number) = tree_of(&record) {
-            self.trees.push_back(Unfolding::new(db, &record, database.trees[number].clone()));
-        } else if let Some(large) = database.large(found) {
-            self.kept.push_back((db, large.clone()));
-            self.kept_size += large.bytes().len();
-        } else {
-            return false;
+        let Some(value) = database.share(found) else { return false };
+        self.kept_size += value.overhead();
+        let current = database.encoded(found);
+        let key = SharedKey::new(db, current, Some(value));
+        match tree_of(&current.record()) {
+            Some(number) => self.trees.push_back(Unfolding::new(key, number)),
+            None => self.kept.push_back(key),
         }
         true
     }
@@ -243,7 +243,8 @@ impl Snapshot {
             2 + record.encoded_size()
         });
         while taken < budget
-            && let Some((db, large)) = self.kept.pop_front()
+            && let Some(SharedKey { db, value: Some(SharedValue::Record(large)), .. }) =
+                self.kept.pop_front()
         {
             taken += large.bytes().len();
             self.kept_size -= large.bytes().len();
@@ -284,11 +285,11 @@ impl Snapshot {
                     continue;
                 }
             }
-            let trees = keys.trees_mut(self.slab_keys[first.record().0.index()]);
+            let trees = keys.trees_mut(self.slab_keys[first.key.db.index()]);
             if let Some(cost) = first.unshare(trees) {
                 taken += cost;
             } else if let Some(done) = self.trees.pop_front() {
-                pruned.add(done.tree);
+                done.key.discard(pruned);
             }
         }
         // The tables get a share of the budget too, or writers could keep the reader from ever finishing.
@@ -321,17 +322,10 @@ impl Snapshot {
         };
         let mut taken = self.saved.take(budget, &mut show);
         while taken < budget
-            && let Some(SharedKey(shared)) = self.take_shared()
+            && let Some(key) = self.take_shared()
         {
-            match shared {
-                SharedValue::Copy(..) => unreachable!("a snapshot shares only large keys"),
-                SharedValue::String(db, large) => taken += show(db, large.record()),
-                SharedValue::Tree(unfolding) => {
-                    let (db, record) = unfolding.record();
-                    taken += show(db, record);
-                    pruned.add(unfolding.tree);
-                }
-            }
+            taken += show(key.db, key.record());
+            key.discard(pruned);
         }
         let left = budget.saturating_sub(taken).max(budget.div_ceil(2));
         self.scan(keys, left, |_, db, database, found| {
@@ -358,13 +352,11 @@ impl Snapshot {
     }
 
     /// Removes a large key that the reader has reached, or that was saved before a change. Pass it to
-    /// `OldValues::release_shared_key` afterwards.
+    /// `OldValues::discard_key` afterwards.
     pub fn take_shared(&mut self) -> Option<SharedKey> {
-        if let Some((db, large)) = self.kept.pop_front() {
-            self.kept_size -= large.bytes().len();
-            return Some(SharedKey(SharedValue::String(db, large)));
-        }
-        self.trees.pop_front().map(|tree| SharedKey(SharedValue::Tree(tree)))
+        let key = self.kept.pop_front().or_else(|| Some(self.trees.pop_front()?.key))?;
+        self.kept_size -= key.value.as_ref().map_or(0, SharedValue::overhead);
+        Some(key)
     }
 
     /// Whether all keys have been emitted.

@@ -9,8 +9,8 @@ use super::{
     keys::Binding,
     libraries::Library,
     patch::Patch,
+    whole::SharedValue,
 };
-use crate::{large::Large, sequence::Tree};
 use base::{
     buffer::{KEPT_FOR_PEER, OutBuf},
     record::{
@@ -24,11 +24,10 @@ use base::{
 const RESTORE: u8 = 0;
 const REMOVE: u8 = 1;
 const REARRANGE: u8 = 2;
-const RESTORE_KEPT: u8 = 3;
+const RESTORE_SHARED: u8 = 3;
 const PATCH: u8 = 4;
 const MOVE_BACK: u8 = 5;
 const EDIT: u8 = 6;
-const RESTORE_TREE: u8 = 7;
 const RESTORE_SHARD_STATE: u8 = 8;
 const RENAME: u8 = 9;
 const RESTORE_LIBRARY: u8 = 11;
@@ -46,11 +45,9 @@ pub(super) struct Undo {
     forgotten: u64,
     /// Flushes and swaps, each with the position of its step.
     old_bindings: VecDeque<(u64, OldBindings)>,
-    /// Large records, each with the position of its step. `kept_size` is the sum of their sizes.
-    kept: VecDeque<(u64, Large)>,
+    /// Large records and trees, each with the position of its step. `kept_size` is the sum of their overhead.
+    kept: VecDeque<(u64, SharedValue)>,
     kept_size: usize,
-    /// Trees, each with the position of its step.
-    trees: VecDeque<(u64, Tree)>,
     /// Earlier libraries, each with the position of its step. Their sizes are in `kept_size`.
     libraries: VecDeque<(u64, OldLibrary)>,
     /// Earlier shard states, each with the position of its step.
@@ -87,10 +84,9 @@ pub(super) enum UndoEntry {
     Rename((StrongDb, Vec<u8>), (StrongDb, Vec<u8>), Version),
     /// Restores an encoded record.
     Restore(StrongDb, Vec<u8>),
-    RestoreLarge(StrongDb, Large),
     RestoreMetadata(OldMetadata),
-    /// Restores an encoded record, and the tree that it referred to.
-    RestoreTree(StrongDb, Vec<u8>, Tree),
+    /// Restores a large record, or a tree and the encoded record that referred to it.
+    RestoreShared(StrongDb, Vec<u8>, SharedValue),
 }
 
 pub(super) enum OldMetadata {
@@ -119,17 +115,11 @@ impl Undo {
         self.push(current.unwrap_or(key), db, if current.is_some() { RESTORE } else { REMOVE });
     }
 
-    /// Records undo for a large record that is about to be replaced or removed, without copying it.
-    pub(super) fn keep(&mut self, db: StrongDb, current: &Large) {
-        self.kept.push_back((self.end(), current.clone()));
-        self.kept_size += current.bytes().len();
-        self.push(&[], db, RESTORE_KEPT);
-    }
-
-    /// Records undo for a record that refers to a tree, and keeps the tree.
-    pub(super) fn keep_tree(&mut self, db: StrongDb, current: &[u8], tree: Tree) {
-        self.trees.push_back((self.end(), tree));
-        self.push(current, db, RESTORE_TREE);
+    /// Records undo for a large value without copying it. `record` is the encoded record of a tree, or else empty.
+    pub(super) fn keep(&mut self, db: StrongDb, record: &[u8], value: SharedValue) {
+        self.kept_size += value.overhead();
+        self.kept.push_back((self.end(), value));
+        self.push(record, db, RESTORE_SHARED);
     }
 
     #[inline]
@@ -223,12 +213,11 @@ impl Undo {
         let bytes = all.split_off(all.len() - u32::from_le_bytes([a, b, c, d]) as usize);
         Some(match kind {
             RESTORE => UndoEntry::Restore(db, bytes),
-            RESTORE_KEPT => {
-                let (_, current) = self.kept.pop_back()?;
-                self.kept_size -= current.bytes().len();
-                UndoEntry::RestoreLarge(db, current)
+            RESTORE_SHARED => {
+                let (_, value) = self.kept.pop_back()?;
+                self.kept_size -= value.overhead();
+                UndoEntry::RestoreShared(db, bytes, value)
             }
-            RESTORE_TREE => UndoEntry::RestoreTree(db, bytes, self.trees.pop_back()?.1),
             EDIT => {
                 let mut fields = Fields::of(&bytes);
                 let (key, version, end) =
@@ -271,22 +260,21 @@ impl Undo {
         })
     }
 
-    /// Removes and returns the oldest kept tree, if its step is before position `until`.
+    /// Removes and returns the oldest kept value, if its step is before position `until`.
     #[inline]
-    pub(super) fn forget_tree(&mut self, until: u64) -> Option<Tree> {
-        self.trees.pop_front_if(|(at, _)| *at < until).map(|(_, tree)| tree)
+    pub(super) fn forget_kept(&mut self, until: u64) -> Option<SharedValue> {
+        let (_, value) = self.kept.pop_front_if(|(at, _)| *at < until)?;
+        self.kept_size -= value.overhead();
+        Some(value)
     }
 
-    /// Drops the steps before position `until`. For each flush among them, `release` is called with the index of the
-    /// flushed database.
+    /// Drops the steps before position `until`, whose kept values must have been taken. For each flush among them,
+    /// `release` is called with the index of the flushed database.
     pub(super) fn forget(&mut self, until: u64, mut release: impl FnMut(usize)) {
         let count = until.saturating_sub(self.forgotten);
         let was_large = self.steps.capacity() > SHRUNK_SIZE_MIN;
         self.steps.consume_of_peer(count as usize);
         self.forgotten += count;
-        while let Some((_, current)) = self.kept.pop_front_if(|(at, _)| *at < until) {
-            self.kept_size -= current.bytes().len();
-        }
         while let Some((_, (old, _))) = self.libraries.pop_front_if(|(at, _)| *at < until) {
             self.kept_size -= old.as_deref().map_or(0, Library::size);
         }
@@ -307,7 +295,6 @@ impl Undo {
     fn shrink(&mut self) {
         self.steps.tail().shrink_to_fit();
         self.kept.shrink_to_fit();
-        self.trees.shrink_to_fit();
     }
 }
 

@@ -1,15 +1,17 @@
-//! A key with all that it holds, for readers that need whole keys rather than changes.
+//! A key with all that it holds, for readers that need whole keys rather than changes, and the handle by which an old
+//! value is shared.
 
 use std::hash::{Hash, Hasher};
 
+use smallvec::SmallVec;
+
 use super::{
     change::StrongDb,
-    collection::{Collection, CollectionHeader, Storage},
-    unfold::Unfolding,
+    collection::{Collection, CollectionHeader, Storage, tree_of},
 };
 use crate::{
     large::Large,
-    sequence::{Pack, Sequence},
+    sequence::{Pruned, Sequence, Tree},
 };
 use base::record::{Encoded, Record};
 
@@ -24,52 +26,129 @@ pub struct WholeKey<'a> {
 
 /// A key that later changes of the tables don't affect. Unless it is small, it shares its memory with them.
 #[derive(Clone, Debug)]
-pub struct SharedKey(pub(super) SharedValue);
+pub struct SharedKey {
+    pub(super) db: StrongDb,
+    /// The encoded record, without the elements of a tree. Empty if `value` is the whole record.
+    copy: Box<[u8]>,
+    /// `None` for a small record.
+    pub(super) value: Option<SharedValue>,
+}
 
+/// A large value that later changes of the tables don't affect, and that shares its memory with them. Undo, snapshots,
+/// paused searches and replies in slices hold their old values so. Pass it to `OldValues::discard` when it is no longer
+/// needed, which frees a tree incrementally.
 #[derive(Clone, Debug)]
-pub(super) enum SharedValue {
-    /// An encoded record.
-    Copy(StrongDb, Box<[u8]>),
-    String(StrongDb, Large),
-    Tree(Unfolding),
+pub enum SharedValue {
+    Record(Large),
+    Tree(CollectionHeader, Tree),
+}
+
+impl SharedValue {
+    /// Returns the collection of a tree.
+    #[inline]
+    #[must_use]
+    pub const fn collection(&self) -> Option<Collection<'_>> {
+        let Self::Tree(head, tree) = self else { return None };
+        Some(Collection { head: *head, elements: Sequence::Tree(tree) })
+    }
+
+    pub(super) fn into_tree(self) -> Option<Tree> {
+        if let Self::Tree(_, tree) = self { Some(tree) } else { None }
+    }
+
+    /// Returns the bytes that count as overhead while the value is held. A tree doesn't count, because most of its
+    /// nodes usually stay in use.
+    pub(super) fn overhead(&self) -> usize {
+        if let Self::Record(large) = self { large.bytes().len() } else { 0 }
+    }
 }
 
 impl<'a> WholeKey<'a> {
     /// Returns the key of a record that is a string or has its elements inline.
     pub(super) fn inline(db: StrongDb, record: Record<'a>) -> Self {
-        let collection = CollectionHeader::of(&record).map(|(head, storage)| match storage {
-            Storage::Packed(pack) => {
-                Collection { head, elements: Sequence::Packed(Pack::of(pack)) }
-            }
-            Storage::Tree { .. } => unreachable!("a tree is not inline"),
-        });
-        Self { db, record, collection }
+        debug_assert_eq!(tree_of(&record), None);
+        Self { db, record, collection: Collection::packed(&record) }
     }
 }
 
 impl SharedKey {
+    /// `value` is the value of the record `current`, if that is large.
+    pub(super) fn new(db: StrongDb, current: Encoded<'_>, value: Option<SharedValue>) -> Self {
+        let copy = match &value {
+            None => current.bytes().into(),
+            Some(SharedValue::Record(_)) => Box::default(),
+            Some(SharedValue::Tree(head, _)) => {
+                let mut value = SmallVec::<[u8; 32]>::new();
+                head.value(Storage::Packed(&[]), &mut value);
+                let empty = Record { value: Some(&value), ..current.record() };
+                let mut copy = Vec::with_capacity(empty.encoded_size());
+                empty.encode(&mut copy);
+                copy.into()
+            }
+        };
+        Self { db, copy, value }
+    }
+
+    /// Returns the record, which for a tree has no elements.
+    pub(super) fn record(&self) -> Record<'_> {
+        match &self.value {
+            Some(SharedValue::Record(large)) => large.record(),
+            Some(SharedValue::Tree(..)) | None => Encoded::at_start_of(&self.copy).record(),
+        }
+    }
+
+    pub(super) fn discard(self, pruned: &mut Pruned) {
+        self.value.and_then(SharedValue::into_tree).into_iter().for_each(|tree| pruned.add(tree));
+    }
+
     #[must_use]
     pub fn get(&self) -> WholeKey<'_> {
-        match &self.0 {
-            SharedValue::Copy(db, bytes) => {
-                WholeKey::inline(*db, Encoded::at_start_of(bytes).record())
-            }
-            SharedValue::String(db, large) => WholeKey::inline(*db, large.record()),
-            SharedValue::Tree(unfolding) => {
-                let ((db, record), elements) =
-                    (unfolding.record(), Sequence::Tree(&unfolding.tree));
-                let collection =
-                    CollectionHeader::of(&record).map(|(head, _)| Collection { head, elements });
-                WholeKey { db, record, collection }
-            }
-        }
+        let record = self.record();
+        let tree = self.value.as_ref().and_then(SharedValue::collection);
+        WholeKey { db: self.db, record, collection: tree.or_else(|| Collection::packed(&record)) }
     }
 }
 
 /// Hashes the name and the version, which identify the contents.
 impl Hash for SharedKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let WholeKey { db, record, .. } = self.get();
-        (db, record.key, record.version).hash(state);
+        let record = self.record();
+        (self.db, record.key, record.version).hash(state);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        sequence::Edit,
+        strong::{
+            Keys, Kind, OldValues,
+            keys::tests::{DB, put, string},
+        },
+    };
+
+    #[test]
+    fn a_shared_string_outlasts_its_change_and_only_a_small_one_is_copied() {
+        for (value, is_shared) in [(&[7; 10][..], false), (&[7; 50_000][..], true)] {
+            let (mut keys, old) = (Keys::new(4, 1), string(b"a", value, 1));
+            put(&mut keys, old);
+            let key = keys.shared_key(DB, b"a").unwrap();
+            let address = |record: Record<'_>| record.value.unwrap().as_ptr();
+            assert_eq!(address(key.record()) == address(keys.get(DB, b"a").unwrap()), is_shared);
+            put(&mut keys, string(b"a", &vec![8; value.len()], 2));
+            assert_eq!(key.get().record, old);
+        }
+    }
+
+    #[test]
+    fn a_discarded_tree_is_freed_incrementally() {
+        let (mut edit, mut tree, mut old) = (Edit::new(), Tree::default(), OldValues::default());
+        (0..10_000).for_each(|_| edit.push(&[b"element"]));
+        edit.steps().iter().for_each(|step| step.apply(&mut tree, &mut Pruned::default()));
+        let value = SharedValue::Tree(CollectionHeader::plain(Kind::List), tree);
+        assert_eq!((value.collection().unwrap().elements.len(), value.overhead()), (10_000, 0));
+        old.discard(value);
+        assert!(!old.garbage.is_empty());
     }
 }

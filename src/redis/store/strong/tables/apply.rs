@@ -10,7 +10,7 @@ use crate::{
     sequence::Steps,
     strong::{
         change::{Change, Copied, StrongDb},
-        collection::{CollectionHeader, has_deadline, is_of_module},
+        collection::{has_deadline, is_of_module},
         database::Found,
         estimates::Estimates,
         features::Feature,
@@ -22,7 +22,7 @@ use crate::{
         patch::Patch,
         snapshot::{Snapshot, SnapshotId},
         undo::{OldBindings, OldMetadata, UndoEntry},
-        whole::WholeKey,
+        whole::{SharedValue, WholeKey},
     },
 };
 use base::{
@@ -439,17 +439,12 @@ impl Tables {
                     let steps = steps.into_iter().rev().filter(|_| !planted(Mutant::EditNotUndone));
                     self.edit((db, key), current, stamp, (steps, 0));
                 }
-                UndoEntry::RestoreTree(db, bytes, tree) => {
-                    let record = Encoded::at_start_of(&bytes).record();
-                    let (head, _) = CollectionHeader::of(&record).expect("it stood for the tree");
-                    self.put_tree(
-                        (db, self.keys.key(record.key)),
-                        head,
-                        (record.version, record.expires_at_ms),
-                        tree,
-                    );
+                UndoEntry::RestoreShared(db, bytes, SharedValue::Tree(head, tree)) => {
+                    let Record { key, version, expires_at_ms, .. } =
+                        Encoded::at_start_of(&bytes).record();
+                    self.put_tree((db, self.keys.key(key)), head, (version, expires_at_ms), tree);
                 }
-                UndoEntry::RestoreLarge(db, record) => {
+                UndoEntry::RestoreShared(db, _, SharedValue::Record(record)) => {
                     let key = self.keys.key(record.record().key);
                     self.put_large(db, key, self.keys.find(db, key), &record);
                 }
@@ -495,10 +490,10 @@ impl Tables {
 
     /// Drops the undo of the changes before `until`, which will never be rolled back.
     pub fn forget_undo(&mut self, until: Savepoint) {
-        let OldValues { undo, garbage, .. } = &mut self.old_values;
-        while let Some(tree) = undo.forget_tree(until.undo) {
-            garbage.pruned.add(tree);
+        while let Some(value) = self.old_values.undo.forget_kept(until.undo) {
+            self.old_values.discard(value);
         }
+        let OldValues { undo, garbage, .. } = &mut self.old_values;
         undo.forget(until.undo, |slab_key| self.keys.release(slab_key, garbage));
     }
 }

@@ -13,6 +13,7 @@ use crate::{
         collection::{CollectionHeader, Kind, PACKED_SIZE_MAX, Storage},
         keys::{EditTarget, Stamp},
         old_values::OldValues,
+        whole::SharedValue,
     },
 };
 use base::record::{Db, Record, Version};
@@ -141,7 +142,8 @@ impl Tables {
         if let Some((copy, step)) = copy {
             std::iter::once(step).chain(steps).for_each(|step| step.apply(tree, pruned));
             size = tree.size() as u64;
-            undo.keep_tree(db, self.keys.database(db).encoded(current.found).bytes(), copy);
+            let record = self.keys.database(db).encoded(current.found).bytes();
+            undo.keep(db, record, SharedValue::Tree(current.head, copy));
         }
         if stamp.1 == current.stamp.1 {
             self.keys.renew(db, current.found, stamp.0, (old, size));
