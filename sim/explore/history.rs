@@ -84,7 +84,10 @@ pub(super) fn position(raft: &Raft, index: Index) -> Option<Position> {
 }
 
 fn held(node: &Node, db: Db) -> KeyState {
-    let record = node.databases().held((db, StrongDb::FIRST), KEY.as_bytes());
+    let record = match db {
+        Db::STRONG => node.tables().keys.get(StrongDb::FIRST, KEY.as_bytes()),
+        _ => node.store().get(db, KEY.as_bytes()),
+    };
     record.map_or((Version::NONE, None), |record| (record.version, record.value.map(Vec::from)))
 }
 

@@ -1,10 +1,10 @@
 //! A view of all databases of a node, for limits and statistics.
 
-use base::record::{Db, Record};
+use base::{record::Db, slot::Slot};
 
 use crate::{
-    Store,
-    strong::{StrongDb, Tables, Totals},
+    PageCursor, Store,
+    strong::{KeyHeader, StrongDb, Tables, Totals},
 };
 
 /// All strong databases are counted under [`Db::STRONG`], together with the records that a release before Raft has left
@@ -63,13 +63,26 @@ impl<'a> Databases<'a> {
         (values + self.strong.memory(), tombstones)
     }
 
-    /// Returns the record of a key in the database that a client has selected: `strong_db` if `db` is [`Db::STRONG`],
+    /// Returns the header of a key in the database that a client has selected: `strong_db` if `db` is [`Db::STRONG`],
     /// and otherwise `db`.
-    pub fn held(self, (db, strong_db): (Db, StrongDb), key: &[u8]) -> Option<Record<'a>> {
-        if db == Db::STRONG {
-            self.strong.keys.get(strong_db, key)
-        } else {
-            self.store.get(db, key)
+    pub fn header(self, (db, strong_db): (Db, StrongDb), key: &[u8]) -> Option<KeyHeader<'a>> {
+        let is_strong = db == Db::STRONG;
+        let record =
+            if is_strong { self.strong.keys.get(strong_db, key) } else { self.store.get(db, key) };
+        record.map(KeyHeader::of)
+    }
+
+    /// Like [`Keys::page`](crate::strong::Keys::page), in the database that a client has selected.
+    pub fn page(
+        self,
+        (db, strong_db): (Db, StrongDb),
+        slot: Slot,
+        cursor: PageCursor,
+        mut visit: impl FnMut(KeyHeader<'_>) -> bool,
+    ) -> Option<PageCursor> {
+        match db {
+            Db::STRONG => self.strong.keys.page(strong_db, slot.0, cursor, visit),
+            _ => self.store.page(db, slot, cursor, |record| visit(KeyHeader::of(record))),
         }
     }
 

@@ -7,9 +7,9 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::strong::KeyHeader;
 use base::{
     probe::{Mutant, planted},
-    record::Record,
     slot::SLOTS_MAX,
 };
 
@@ -36,7 +36,7 @@ pub trait ScanSource {
     /// Returns the number of records in a slot, and the layout of its table.
     fn slot(&self, slot: u32) -> (usize, u64);
     /// Calls `visit` for each record of a slot, while it returns true.
-    fn read(&self, slot: u32, visit: impl FnMut(Record<'_>) -> bool);
+    fn read(&self, slot: u32, visit: impl FnMut(KeyHeader<'_>) -> bool);
 }
 
 impl ScanCursor {
@@ -58,7 +58,7 @@ impl ScanCursor {
         source: &impl ScanSource,
         end: u32,
         count: u64,
-        mut visit: impl FnMut(Record<'_>) -> bool,
+        mut visit: impl FnMut(KeyHeader<'_>) -> bool,
     ) -> (Self, usize) {
         let (mut from, mut left, mut read) = (self.slot(), count.max(1), 0);
         while from < end
@@ -73,9 +73,9 @@ impl ScanCursor {
             let hashes = first..first + span.clamp(HASHES / PAGES_MAX, HASHES);
             let is_whole = hashes == (0..HASHES);
             let seed = if planted(Mutant::ScanSkips) { layout } else { 0 };
-            source.read(slot, |record| {
-                if is_whole || hashes.contains(&(xxh3_64_with_seed(record.key, seed) % HASHES)) {
-                    left = if visit(record) { left.saturating_sub(1) } else { 0 };
+            source.read(slot, |header| {
+                if is_whole || hashes.contains(&(xxh3_64_with_seed(header.key(), seed) % HASHES)) {
+                    left = if visit(header) { left.saturating_sub(1) } else { 0 };
                 }
                 true
             });

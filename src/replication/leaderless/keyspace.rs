@@ -16,7 +16,7 @@ use base::{
 use data::{
     acl::User,
     command::glob,
-    store::{PageCursor, ScanCursor, ScanSource, Store},
+    store::{PageCursor, ScanCursor, ScanSource, Store, strong::KeyHeader},
 };
 
 /// A SCAN ends before COUNT, and KEYS ends its turn, once its pattern has taken this many steps, or some ten
@@ -73,14 +73,15 @@ impl Scan<'_> {
     ) -> Result<(u64, Vec<Vec<u8>>), Exceeded> {
         let (mut found, mut size) = (Vec::new(), 0);
         let (next, _) =
-            ScanCursor(self.cursor).advance(&Slots { store, db }, end, self.count, |record| {
+            ScanCursor(self.cursor).advance(&Slots { store, db }, end, self.count, |header| {
                 let fits = self
                     .pattern
-                    .is_none_or(|pattern| glob::matches_metered(pattern, record.key, meter));
-                let fits = fits && self.user.is_none_or(|user| user.sees(db.number(), record.key));
-                if fits && !self.nothing && record.visible(wall_ms).is_some() {
-                    found.push(record.key.to_vec());
-                    size += record.key.len();
+                    .is_none_or(|pattern| glob::matches_metered(pattern, header.key(), meter));
+                let fits =
+                    fits && self.user.is_none_or(|user| user.sees(db.number(), header.key()));
+                if fits && !self.nothing && header.is_visible(wall_ms) {
+                    found.push(header.key().to_vec());
+                    size += header.key().len();
                 }
                 let fits = (size + found.len() * MEMORY_PER_KEY) * COPIES < meter.size_left();
                 fits && size < FOUND_SIZE_MAX
@@ -112,8 +113,10 @@ impl ScanSource for Slots<'_> {
         (self.store.slot_len(self.db, Slot(slot)), self.store.layout(self.db, Slot(slot)))
     }
 
-    fn read(&self, slot: u32, visit: impl FnMut(Record<'_>) -> bool) {
-        self.store.page(self.db, Slot(slot), PageCursor::default(), visit);
+    fn read(&self, slot: u32, mut visit: impl FnMut(KeyHeader<'_>) -> bool) {
+        self.store.page(self.db, Slot(slot), PageCursor::default(), |record| {
+            visit(KeyHeader::of(record))
+        });
     }
 }
 

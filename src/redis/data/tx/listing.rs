@@ -47,13 +47,13 @@ impl Listing {
         let (context, pattern) = (&requests.context, requests.args(at).get(1).unwrap_or_default());
         let review = context.credentials.review(|stamp| tables.metadata.users_after(stamp));
         let user = review.user().or(context.user.as_deref());
-        let is_done = tables.list_snapshot(self.snapshot, SLICE_SIZE, |db, record| {
-            let is_shown = record.visible(self.wall_ms).is_some()
-                && glob::matches_metered(pattern, record.key, meter)
-                && user.is_none_or(|user| user.sees(db.number(), record.key));
+        let is_done = tables.list_snapshot(self.snapshot, SLICE_SIZE, |db, header| {
+            let is_shown = header.is_visible(self.wall_ms)
+                && glob::matches_metered(pattern, header.key(), meter)
+                && user.is_none_or(|user| user.sees(db.number(), header.key()));
             if is_shown {
                 self.len += 1;
-                ReplyWriter::new(&mut self.found, context.style).key(record.key);
+                ReplyWriter::new(&mut self.found, context.style).key(header.key());
             }
         });
         let reply = &mut ReplyWriter::new(&mut replies.bytes, context.style);

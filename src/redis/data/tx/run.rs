@@ -443,7 +443,7 @@ impl Requests {
             let key = tx.key(key);
             tx.select(db);
             // The lookup deletes the key if it has expired.
-            let kind = tx.meet(key).map(|(kind, _)| kind);
+            let kind = tx.meet(key).map(|header| header.kind());
             let is_changed =
                 kind.is_some() != watch.existed || tx.tables().keys.has_changed(db, key, watch);
             // Only the leader knows which changes of a stream or hash were quiet, that is, invisible to WATCH.

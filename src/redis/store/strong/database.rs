@@ -5,10 +5,11 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
     collection::{
-        Collection, CollectionHeader, Storage, deadline_of, has_deadline, is_stream, set_tree_size,
-        stored_size, tree_of,
+        Collection, CollectionHeader, Storage, has_deadline, is_stream, set_tree_size, stored_size,
+        tree_of,
     },
     expiry::ExpiryBounds,
+    header::KeyHeader,
     patch::Patch,
     whole::SharedValue,
 };
@@ -133,10 +134,10 @@ impl Totals {
 
 /// Returns when the leader must next look at a record, because the key expires or a field may.
 #[inline(always)]
-fn due_ms(record: &Record<'_>) -> Option<u64> {
-    match deadline_of(record).filter(|_| !planted(Mutant::OverlooksDeadlines)) {
-        Some(deadline) => Some(deadline.min(record.expires_at_ms.unwrap_or(u64::MAX))),
-        None => record.expires_at_ms,
+fn due_ms(header: KeyHeader<'_>) -> Option<u64> {
+    match header.deadline().filter(|_| !planted(Mutant::OverlooksDeadlines)) {
+        Some(deadline) => Some(deadline.min(header.expires_at_ms().unwrap_or(u64::MAX))),
+        None => header.expires_at_ms(),
     }
 }
 
@@ -314,7 +315,7 @@ impl Database {
     fn count_in(&mut self, key: Key<'_>, found: Found, record: &Record<'_>) {
         self.counts.change(record, 1);
         self.newest = self.newest.max(record.version);
-        if let Some(end) = due_ms(record) {
+        if let Some(end) = due_ms(KeyHeader::of(*record)) {
             let slot = key.slot.index();
             self.expiry.note((slot, &self.slots[slot]), found.bucket, end);
         }
@@ -331,7 +332,7 @@ impl Database {
         let (Some(found), slot) = (self.find(key), key.slot.index()) else { return };
         self.slots[slot].move_back(found.bucket, to);
         if let Some((moved, current)) = self.find_encoded(key)
-            && let Some(end) = due_ms(&current.record())
+            && let Some(end) = due_ms(KeyHeader::of(current.record()))
         {
             self.expiry.note((slot, &self.slots[slot]), moved.bucket, end);
         }
@@ -453,11 +454,11 @@ impl Database {
             let (group, mut earliest) = (table.group(first), u64::MAX);
             group.clone().for_each(|(_, handle)| self.arena.prefetch(handle));
             for current in group.map(|(_, handle)| self.arena.get(handle)) {
-                let record = current.record();
-                let cost = match due_ms(&record) {
+                let header = KeyHeader::of(current.record());
+                let cost = match due_ms(header) {
                     Some(due) if due <= wall_ms => {
-                        found(record.key);
-                        if has_deadline(&record) { DEADLINE_COST } else { EXPIRED_COST }
+                        found(header.key());
+                        if header.deadline().is_some() { DEADLINE_COST } else { EXPIRED_COST }
                     }
                     due => {
                         earliest = earliest.min(due.unwrap_or(u64::MAX));

@@ -12,6 +12,7 @@ use super::{
     collection::{Collection, CollectionHeader, Storage, tree_of},
     database::{Counts, Database, EXPIRED_COST, Found, Totals},
     deletions::Deletions,
+    header::KeyHeader,
     large::PendingLargeChanges,
     patch::Patch,
     quiet::QuietEdits,
@@ -140,11 +141,17 @@ impl Keys {
         self.database(db).encoded(found).record()
     }
 
-    /// Like [`Keys::find`], but also returns the record.
     #[inline(always)]
-    pub fn find_record(&self, db: StrongDb, key: Key<'_>) -> Option<(Found, Record<'_>)> {
+    #[must_use]
+    pub fn header(&self, db: StrongDb, found: Found) -> KeyHeader<'_> {
+        KeyHeader::of(self.record(db, found))
+    }
+
+    /// Like [`Keys::find`], but also returns the header.
+    #[inline(always)]
+    pub fn find_header(&self, db: StrongDb, key: Key<'_>) -> Option<(Found, KeyHeader<'_>)> {
         let (found, current) = self.database(db).find_encoded(key)?;
-        Some((found, current.record()))
+        Some((found, KeyHeader::of(current.record())))
     }
 
     /// The record of a key, expired or not.
@@ -316,14 +323,25 @@ impl Keys {
         self.database(db).occupancy.next(from)
     }
 
-    /// Maps 64 random bits to a record, which may have expired, and its slot. Each record is equally likely.
-    pub fn draw(&self, db: StrongDb, bits: u64) -> Option<(u32, Record<'_>)> {
-        self.database(db).draw(bits).map(|(slot, current)| (slot, current.record()))
+    /// Maps 64 random bits to a key, which may have expired, and its slot. Each key is equally likely.
+    pub fn draw(&self, db: StrongDb, bits: u64) -> Option<(u32, KeyHeader<'_>)> {
+        self.database(db).draw(bits).map(|(slot, current)| (slot, KeyHeader::of(current.record())))
     }
 
-    /// Calls `visit` for each record of a slot from `cursor` on, while it returns true. Returns where to continue, or
+    /// Calls `visit` for each key of a slot from `cursor` on, while it returns true. Returns where to continue, or
     /// `None` at the end.
     pub fn page(
+        &self,
+        db: StrongDb,
+        slot: u32,
+        cursor: PageCursor,
+        mut visit: impl FnMut(KeyHeader<'_>) -> bool,
+    ) -> Option<PageCursor> {
+        self.page_records(db, slot, cursor, |record| visit(KeyHeader::of(record)))
+    }
+
+    /// Like [`Keys::page`], for a reader of values.
+    pub fn page_records(
         &self,
         db: StrongDb,
         slot: u32,
@@ -554,7 +572,7 @@ impl Keys {
         let Binding { replaced, lost, .. } = self.bindings[db.index()];
         match self.find(db, key) {
             Some(found) => {
-                let current = self.record(db, found).version;
+                let current = self.header(db, found).version();
                 let version = self.quiet_edits.watched_version((db.number(), key), current);
                 !existed || version.max(replaced) > since
             }

@@ -105,10 +105,11 @@ fn undo_and_snapshots_keep_a_string_that_is_overwritten_or_deleted_without_a_cop
             None => tables.apply_at(Change::Delete { db: DB, version, key: KEY }, None),
         }
         let mut shown = Vec::new();
-        while !tables
-            .list_snapshot(snapshot, 100, |_, current| shown.push(current.value.unwrap().as_ptr()))
-        {
-        }
+        while !tables.read_snapshot(snapshot, 100, |change| {
+            if let Change::Put { record, .. } = change {
+                shown.push(record.value.unwrap().as_ptr());
+            }
+        }) {}
         assert_eq!(shown, [place]);
         tables.end_snapshot(snapshot);
         tables.undo_to(savepoint);

@@ -9,6 +9,7 @@
 //! | `change` | the changes, and their encoding |
 //! | `note_kind` | the numbers of all kinds of notes |
 //! | `collection` | the record of a key that is not a string |
+//! | `header` | what is known of a key without its value |
 //! | `database` | the records of one database |
 //! | `keys` | all databases by their numbers, and lookups in them |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
@@ -38,6 +39,7 @@ mod estimates;
 mod expiry;
 mod features;
 mod following;
+mod header;
 mod in_flight;
 mod indexes;
 mod keys;
@@ -68,6 +70,7 @@ pub use following::{
     FENCE_STREAM, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STAGED_STREAM,
     STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
 };
+pub use header::KeyHeader;
 pub use in_flight::InFlight;
 pub use indexes::{
     Answer, ChangedKeys, Ended, Host, IndexLimits, IndexState, Indexes, LocalIndex, Pace, Scan,

@@ -17,6 +17,7 @@ use super::{
     collection::tree_of,
     database::{Counts, Database, Found},
     following::Following,
+    header::KeyHeader,
     keys::Keys,
     large::{LargeChange, PendingLargeChanges},
     libraries::Library,
@@ -308,16 +309,16 @@ impl Snapshot {
         self.is_read()
     }
 
-    /// Like [`Snapshot::read`], but emits only records, whose values cost nothing.
+    /// Like [`Snapshot::read`], but emits only headers.
     pub(super) fn list(
         &mut self,
         keys: &Keys,
         pruned: &mut Pruned,
         budget: usize,
-        mut show: impl FnMut(StrongDb, Record<'_>),
+        mut show: impl FnMut(StrongDb, KeyHeader<'_>),
     ) -> bool {
         let mut show = |db, record: Record<'_>| {
-            show(db, record);
+            show(db, KeyHeader::of(record));
             LISTED_COST + record.key.len()
         };
         let mut taken = self.saved.take(budget, &mut show);

@@ -165,7 +165,11 @@ fn snapshots_are_exact() -> bool {
         change_some(rng, 200, &mut tables, &mut model);
         tables.old_values.keeps_undo = true;
         let (snapshot, expected, mut shown) = (tables.begin_snapshot(), model.clone(), Vec::new());
-        while !tables.list_snapshot(snapshot, 200, |db, record| shown.push(entry(db, record))) {
+        while !tables.read_snapshot(snapshot, 200, |change| {
+            if let Change::Put { db, record } = change {
+                shown.push(entry(db, record));
+            }
+        }) {
             let before = (tables.savepoint(), model.clone());
             change_some(rng, 6, &mut tables, &mut model);
             if rng.below(3) == 0 {
@@ -249,7 +253,7 @@ fn a_snapshot_has_each_key_once_while_its_table_is_rebuilt() {
     let (mut tables, mut shown, mut added) = (Tables::new(1, 1), Vec::new(), 20_000_u32);
     (0..added).for_each(|n| put_expiring(&mut tables, &n.to_be_bytes(), None));
     let (snapshot, layout) = (tables.begin_snapshot(), tables.keys.slot(StrongDb::FIRST, 0).1);
-    while !tables.list_snapshot(snapshot, 1000, |_, record| shown.push(record.key.to_vec())) {
+    while !tables.list_snapshot(snapshot, 1000, |_, header| shown.push(header.key().to_vec())) {
         for _ in 0..20 {
             put_expiring(&mut tables, &added.to_be_bytes(), None);
             added += 1;
@@ -271,7 +275,7 @@ fn a_snapshot_lacks_a_key_that_arrives_later_with_an_old_version() {
     for key in [&b"returns"[..], b"arrives", b"arrives"] {
         tables.apply_at(Change::Put { db, record: Record { key, ..record } }, None);
     }
-    while !tables.list_snapshot(snapshot, 1000, |_, record| shown.push(record.key.to_vec())) {}
+    while !tables.list_snapshot(snapshot, 1000, |_, header| shown.push(header.key().to_vec())) {}
     assert_eq!(shown, [b"returns"]);
 }
 

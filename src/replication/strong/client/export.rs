@@ -86,7 +86,7 @@ fn answer(session: &mut Session, running: usize, log: &mut RaftLog, tables: &mut
         }
         Ok(Export::Records { at }) => {
             let show = |slot, page, visit: records::Visit<'_>| {
-                tables.keys.page(context.db, slot, page, visit)
+                tables.keys.page_records(context.db, slot, page, visit)
             };
             records::write_page(Vec::new(), (all, at), show, reply);
             if let Some(term) = log.raft.leads() {

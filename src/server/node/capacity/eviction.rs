@@ -15,11 +15,11 @@ use crate::{peers::Peers, reply_to::ReplyTo};
 use base::{
     buffer::ShortBytes,
     members::Votes,
-    record::{Db, Record, Version},
+    record::{Db, Version},
     slot::Slot,
     time::{Instant, Millis, Now},
 };
-use data::store::strong::StrongDb;
+use data::store::strong::{KeyHeader, StrongDb};
 use data::{
     command::{eviction::Order, op::Answer, parameters::Settings},
     store::{Databases, PageCursor, RECORD_COST},
@@ -173,28 +173,25 @@ impl Eviction {
         let is_ours = self.may_evict(db, cache) && !moves;
         let Self { table, strong_db, page, tables, sample, victims, looks, .. } = self;
         *looks -= 1;
-        let look = |record: Record<'_>| {
+        let look = |header: KeyHeader<'_>| {
             *looks = looks.saturating_sub(1);
             // Outside the strong databases an expired value can't be deleted; a sweep frees it.
-            if (db == Db::STRONG || record.visible(now.wall_ms).is_some())
-                && let Some(worth) = worth(&record, cache)
+            if (db == Db::STRONG || header.is_visible(now.wall_ms))
+                && let Some(worth) = worth(db, &header, cache)
             {
                 sample.push(Candidate {
                     worth,
                     db,
                     strong_db: *strong_db,
-                    key: record.key.into(),
-                    version: record.version,
+                    key: header.key().into(),
+                    version: header.version(),
                 });
             }
             sample.len() < SAMPLE && *looks > 0
         };
         let databases = cache.databases;
-        let rest = match db {
-            _ if !is_ours => None,
-            Db::STRONG => databases.strong.keys.page(*strong_db, slot, *page, look),
-            _ => databases.store.page(db, Slot(slot), *page, look),
-        };
+        let rest =
+            if is_ours { databases.page((db, *strong_db), Slot(slot), *page, look) } else { None };
         let round = databases.store.slots() as usize * Db::COUNT;
         *page = rest.unwrap_or_default();
         if rest.is_none() {
@@ -237,8 +234,9 @@ impl Eviction {
     /// Returns the bytes that evicting the victim frees. Returns `None` if the key was written or used, or the policy
     /// has changed, since it was chosen.
     fn confirm(&self, victim: &Candidate, cache: &Cache<'_>) -> Option<u32> {
-        let held = cache.databases.held((victim.db, victim.strong_db), &victim.key)?;
-        let is_same = held.version == victim.version && worth(&held, cache)? <= victim.worth;
+        let held = cache.databases.header((victim.db, victim.strong_db), &victim.key)?;
+        let is_same =
+            held.version() == victim.version && worth(victim.db, &held, cache)? <= victim.worth;
         (is_same && self.may_evict(victim.db, cache))
             .then(|| (held.encoded_size() + RECORD_COST) as u32)
     }
@@ -268,18 +266,20 @@ fn has_evictable(databases: Databases<'_>, db: Db, is_volatile: bool) -> bool {
 }
 
 /// Returns how valuable a record is: lower values are evicted first. Returns `None` if it must not be evicted.
-fn worth(record: &Record<'_>, Cache { settings, usage, .. }: &Cache<'_>) -> Option<u64> {
+fn worth(db: Db, header: &KeyHeader<'_>, Cache { settings, usage, .. }: &Cache<'_>) -> Option<u64> {
     let Settings { policy, caches, .. } = settings;
-    let may_go = caches.has(record.db) && (!policy.volatile || record.expires_at_ms.is_some());
-    record.value.filter(|_| may_go)?;
+    let may_go = caches.has(db) && (!policy.volatile || header.expires_at_ms().is_some());
+    if !may_go || header.is_tombstone() {
+        return None;
+    }
     Some(match policy.order? {
-        Order::Lru => u64::from(!usage.of(record.key).idle),
+        Order::Lru => u64::from(!usage.of(header.key()).idle),
         Order::Lfu => {
-            let used = usage.of(record.key);
+            let used = usage.of(header.key());
             u64::from(used.count) << 32 | u64::from(!used.idle)
         }
         // Tables are ordered by hash, so the sample is already random.
         Order::Random => 0,
-        Order::Ttl => record.expires_at_ms?,
+        Order::Ttl => header.expires_at_ms()?,
     })
 }

@@ -125,10 +125,10 @@ impl Holding {
         both @ (db, _): (Db, StrongDb),
         key: &[u8],
     ) -> Self {
-        let record = databases.held(both, key);
-        let version = record.map_or(Version::NONE, |record| record.version);
+        let header = databases.header(both, key);
+        let version = header.map_or(Version::NONE, |header| header.version());
         let mut flags = 0;
-        if record.is_some_and(|record| record.value.is_none()) {
+        if header.is_some_and(|header| header.is_tombstone()) {
             flags |= TOMBSTONE;
         }
         if db == Db::STRONG && !votes {

@@ -269,7 +269,7 @@ pub(super) fn owned<'w, 'a>(
 
 fn keys_of(writer: &Writer<'_>, tables: &Tables) -> Keys {
     let mut keys = Keys::new();
-    tables.keys.page(writer.db, writer.slot, Default::default(), |record| {
+    tables.keys.page_records(writer.db, writer.slot, Default::default(), |record| {
         let name = String::from_utf8_lossy(record.key);
         if name.starts_with(&writer.tag) && !name.ends_with(EXPIRING) {
             keys.insert(name.into_owned(), digest_of_key(tables, writer.db, record));

@@ -56,7 +56,9 @@ impl Op<'_> {
             Action::Refused(why) => Answer::error(why.text()),
             Action::Set { .. } => Answer::Ok,
             Action::Strlen => Answer::Integer(value.len() as i64),
-            Action::Ttl { form } => Answer::Integer(time_to_live(held, form, wall_ms)),
+            Action::Ttl { form } => {
+                Answer::Integer(time_to_live(held.map(|held| held.expires_at_ms), form, wall_ms))
+            }
             Action::Type => Answer::Status(if held.is_some() { "string" } else { "none" }.into()),
             Action::Version => bulk(held.map(|held| format!("{:032x}", held.version.to_bits()))),
         }

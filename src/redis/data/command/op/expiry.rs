@@ -64,9 +64,14 @@ impl When {
     }
 }
 
-pub(super) fn time_to_live(held: Option<Held<'_>>, form: TimeForm, wall_ms: u64) -> i64 {
-    let Some(held) = held else { return -2 };
-    let Some(end) = held.expires_at_ms else { return -1 };
+/// `expiry` is `None` for an absent key, and `Some(None)` for one that never expires.
+pub(in crate::command) fn time_to_live(
+    expiry: Option<Option<u64>>,
+    form: TimeForm,
+    wall_ms: u64,
+) -> i64 {
+    let Some(expiry) = expiry else { return -2 };
+    let Some(end) = expiry else { return -1 };
     let time = if form.absolute { end } else { end.saturating_sub(wall_ms) };
     // Seconds are rounded to the nearest, as in Redis.
     let time = if form.millis { time } else { time.saturating_add(500) / 1000 };

@@ -25,7 +25,7 @@ pub use lookup::Absence;
 pub use options::{Condition, Expiry, Refusal, SetReply, TimeForm, Unit};
 pub(super) use {
     bits::mask,
-    expiry::End,
+    expiry::{End, time_to_live},
     number::{Float, float_sum, is_float},
     options::When,
 };

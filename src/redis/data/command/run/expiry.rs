@@ -16,7 +16,7 @@ pub(crate) fn expire<'a, const SCALE: i64, const ABSOLUTE: bool>(
     let names = if ABSOLUTE { ["expireat", "pexpireat"] } else { ["expire", "pexpire"] };
     let (expiry, when) = expire_options(names[usize::from(SCALE == 1)], args, SCALE, ABSOLUTE)?;
     let (key, end) = (key(tx, args, 1)?, expiry.end(None, tx.times()));
-    let is_met = tx.meet(key).is_some_and(|(_, held)| when.is_met(held.expires_at_ms, end));
+    let is_met = tx.meet(key).is_some_and(|header| when.is_met(header.expires_at_ms(), end));
     match end {
         _ if !is_met => {}
         End::Open(at_ms) => tx.set_expiry(key, at_ms),
@@ -31,7 +31,7 @@ pub(crate) fn persist<'a>(
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let expires = tx.meet(key).is_some_and(|(_, held)| held.expires_at_ms.is_some());
+    let expires = tx.meet(key).is_some_and(|header| header.expires_at_ms().is_some());
     if expires {
         tx.set_expiry(key, None);
     }

@@ -10,21 +10,20 @@ use crate::{
     command::{
         error::CommandError::{self, Fixed},
         glob,
-        op::{Action, Answer, Op, Refusal},
+        op::{Action, Answer, Op, Refusal, time_to_live},
         parse::{self, number, server, word},
         types,
         usage::Measure,
     },
     store::{
         Key, PageCursor, RECORD_COST, ScanCursor, ScanSource,
-        strong::{Kind, StrongDb, Tables, Watch, stored_size},
+        strong::{KeyHeader, Kind, StrongDb, Tables, Watch, stored_size},
     },
     tx::Tx,
 };
 use base::{
     buffer::OutBuf,
     proto::{Args, reply::ReplyWriter},
-    record::Record,
     shards::SlotSet,
 };
 
@@ -62,15 +61,24 @@ pub(crate) fn read<'a>(
         return Ok(());
     }
     let (kind, held) = match action {
+        Action::Ttl { form } => {
+            let expiry = tx.read_any(key).map(|header| header.expires_at_ms());
+            reply.integer(time_to_live(expiry, form, wall_ms));
+            return Ok(());
+        }
+        Action::Type => {
+            reply.simple(tx.read_any(key).map_or("none", |header| Kind::name(header.kind())));
+            return Ok(());
+        }
         _ if action.scans_value() => (None, tx.read(key)?),
         Action::Refused(Refusal::ExpireTime | Refusal::NotAnInteger) => (None, tx.read_part(key)?),
         Action::GetBit { .. } | Action::GetRange { .. } | Action::Strlen => {
             (None, tx.read_part(key)?)
         }
-        _ => tx.read_any(key).map_or((None, None), |(kind, held)| (kind, Some(held))),
+        _ => tx.get_any(key, true).map_or((None, None), |(kind, held)| (kind, Some(held))),
     };
-    if kind.is_some() && matches!(action, Action::Encoding | Action::Type) {
-        match tx.peek(key).filter(|_| action == Action::Encoding) {
+    if kind.is_some() && action == Action::Encoding {
+        match tx.peek(key) {
             Some(collection) => reply.bulk(types::encoding(collection).as_bytes()),
             None => reply.simple(Kind::name(kind)),
         }
@@ -210,13 +218,13 @@ fn shown_slots(tx: &Tx<'_>) -> impl Fn(u32) -> bool + use<> {
     move |slot| shown.as_ref().is_none_or(|shown| shown.contains(slot))
 }
 
-/// Returns a predicate for the records whose keys the request's user is shown: those that have not expired and that the
+/// Returns a predicate for the keys that the request's user is shown: those that have not expired and that the
 /// user may see.
-fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
+fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&KeyHeader<'_>) -> bool + use<'t> {
     let (rights, newer, db, wall_ms) = (tx.rights, tx.newer_rights.clone(), tx.db, tx.wall_ms);
-    move |record| {
+    move |header| {
         let rights = newer.as_deref().or(rights);
-        record.visible(wall_ms).is_some() && rights.is_none_or(|rights| rights.sees(db, record.key))
+        header.is_visible(wall_ms) && rights.is_none_or(|rights| rights.sees(db, header.key()))
     }
 }
 
@@ -234,9 +242,9 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (has_slot, tables, mut found, mut count) =
         (shown_slots(tx), tx.peek_tables(), OutBuf::new(), 0);
     for slot in occupied_slots(tables, db, 0).filter(|slot| has_slot(*slot)) {
-        tables.keys.page(db, slot, PageCursor::default(), |record| {
-            if is_shown(&record) && glob::matches_metered(pattern, record.key, meter) {
-                ReplyWriter::new(&mut found, reply.style()).key(record.key);
+        tables.keys.page(db, slot, PageCursor::default(), |header| {
+            if is_shown(&header) && glob::matches_metered(pattern, header.key(), meter) {
+                ReplyWriter::new(&mut found, reply.style()).key(header.key());
                 count += 1;
             }
             found.len() <= size_max && meter.check_size(COPIES_OF_NAMES * found.len()).is_ok()
@@ -263,13 +271,12 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (meter, page_size) = (&tx.meter, size_max.min(tx.meter.size_left() / COPIES_OF_NAMES) / 2);
     let source = ScannedSlots { tables: tx.peek_tables(), db, shown: shown.as_ref() };
     let (mut found, mut matches) = (OutBuf::new(), 0);
-    let (next, read) = cursor.advance(&source, end, count, |record| {
-        if kind
-            .is_none_or(|kind| kind.eq_ignore_ascii_case(Kind::name(Kind::of(&record)).as_bytes()))
-            && is_shown(&record)
-            && pattern.is_none_or(|pattern| glob::matches_metered(pattern, record.key, meter))
+    let (next, read) = cursor.advance(&source, end, count, |header| {
+        if kind.is_none_or(|kind| kind.eq_ignore_ascii_case(Kind::name(header.kind()).as_bytes()))
+            && is_shown(&header)
+            && pattern.is_none_or(|pattern| glob::matches_metered(pattern, header.key(), meter))
         {
-            ReplyWriter::new(&mut found, reply.style()).key(record.key);
+            ReplyWriter::new(&mut found, reply.style()).key(header.key());
             matches += 1;
         }
         found.len() < page_size && meter.result().is_ok()
@@ -300,7 +307,7 @@ impl ScanSource for ScannedSlots<'_> {
         self.tables.keys.slot(self.db, slot)
     }
 
-    fn read(&self, slot: u32, visit: impl FnMut(Record<'_>) -> bool) {
+    fn read(&self, slot: u32, visit: impl FnMut(KeyHeader<'_>) -> bool) {
         self.tables.keys.page(self.db, slot, PageCursor::default(), visit);
     }
 }
@@ -313,9 +320,9 @@ pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) 
     for _ in 0..DRAWS_MIN + keys.min(TRIED_MAX) / KEYS_PER_DRAW {
         tx.charge(1, 0);
         let bits = tx.rng.bits();
-        let Some((slot, record)) = tx.tables().keys.draw(db, bits) else { break };
-        if has_slot(slot) && is_shown(&record) {
-            reply.key(record.key);
+        let Some((slot, header)) = tx.tables().keys.draw(db, bits) else { break };
+        if has_slot(slot) && is_shown(&header) {
+            reply.key(header.key());
             return Ok(());
         }
     }
@@ -324,12 +331,12 @@ pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) 
     let (first, mut chosen, mut tried) = (seed as u32 % tables.keys.slots(), None, 0);
     let before = occupied_slots(tables, db, 0).take_while(|slot| *slot < first);
     for slot in occupied_slots(tables, db, first).chain(before).filter(|slot| has_slot(*slot)) {
-        let rest = tables.keys.page(db, slot, PageCursor::default(), |record| {
+        let rest = tables.keys.page(db, slot, PageCursor::default(), |header| {
             tried += 1;
-            if is_shown(&record) {
-                let hash = xxh3_64_with_seed(record.key, seed);
+            if is_shown(&header) {
+                let hash = xxh3_64_with_seed(header.key(), seed);
                 if chosen.as_ref().is_none_or(|(lowest, _)| hash < *lowest) {
-                    chosen = Some((hash, record.key.to_vec()));
+                    chosen = Some((hash, header.key().to_vec()));
                 }
             }
             tried < TRIED_MAX

@@ -77,7 +77,7 @@ fn set_if<'a>(
     let (held, place) = tx.get_to_put(key, answer == SetReply::Held);
     let held = match held {
         Err(_) if answer != SetReply::Held && !condition.compares() => {
-            tx.meet(key).map(|(_, held)| held)
+            tx.get_any(key, false).map(|(_, held)| held)
         }
         held => held?,
     };
@@ -194,7 +194,7 @@ pub(crate) fn msetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
         pairs.pairs().for_each(|(key, value)| tx.set_record(tx.key(key), value, expiry));
         return count(true, reply);
     }
-    let meets = |(key, _)| condition.is_met(tx.meet(tx.key(key)).map(|(_, held)| held));
+    let meets = |(key, _)| condition.is_met(tx.get_any(tx.key(key), false).map(|(_, held)| held));
     let is_met = condition == Condition::Always || pairs.pairs().all(meets);
     if is_met {
         pairs.pairs().for_each(|(key, value)| put_expiring(tx, tx.key(key), value, expiry));
@@ -205,7 +205,8 @@ pub(crate) fn msetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 /// Sets one key of MSETEX and publishes its events. Unlike for SET, Redis publishes `expire` before `set`.
 fn put_expiring(tx: &mut Tx<'_>, key: Key<'_>, value: &[u8], expiry: Expiry) {
     let times = tx.times();
-    let held = if expiry == Expiry::Keep { tx.meet(key).map(|(_, held)| held) } else { None };
+    let held =
+        if expiry == Expiry::Keep { tx.get_any(key, false).map(|(_, held)| held) } else { None };
     if let End::Open(expires_at_ms) = expiry.end(held, times) {
         tx.put(key, value, expires_at_ms);
         if matches!(expiry, Expiry::At(_) | Expiry::In(_)) {

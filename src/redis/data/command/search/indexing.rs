@@ -14,7 +14,7 @@ use search::{Definition, Progress, Update, Work};
 use store::{
     PageCursor,
     strong::{
-        ChangedKeys, IndexState, Indexes, Kind, LocalIndex, Pace, Scan, Slice, StrongDb, Tables,
+        ChangedKeys, IndexState, Indexes, LocalIndex, Pace, Scan, Slice, StrongDb, Tables,
         deadline_of, stored_size,
     },
 };
@@ -315,10 +315,10 @@ pub(super) fn scan_page(
     later_steps: usize,
 ) {
     let Some((slot, cursor)) = scan.next else { return };
-    let rest = tables.keys.page(StrongDb::FIRST, slot, cursor, |record| {
+    let rest = tables.keys.page(StrongDb::FIRST, slot, cursor, |header| {
         work.spend(KEY_STEPS + definition.prefixes().len());
-        if Kind::of(&record) == Some(kind_of(definition)) && definition.covers(record.key) {
-            scan.found.push(record.key.into());
+        if header.kind() == Some(kind_of(definition)) && definition.covers(header.key()) {
+            scan.found.push(header.key().into());
             work.spend(FOUND_STEPS + later_steps);
         }
         !work.is_spent() && scan.found.len() < FOUND_MAX

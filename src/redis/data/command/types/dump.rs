@@ -46,14 +46,14 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Data
 
 fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let value = match tx.read_any(key) {
+    let value = match tx.read_any(key).map(|header| header.kind()) {
         None => None,
-        Some((None, _)) => {
+        Some(None) => {
             let string = tx.peek_string(key).unwrap_or_default();
             tx.meter.allocate_each(string.len(), COPIES)?;
             Some(Value::String(string.to_vec()))
         }
-        Some((Some(kind), _)) => {
+        Some(Some(kind)) => {
             let current = tx.peek(key);
             if let Some(current) = current {
                 (descriptor(kind).check_size)(Room::for_reply(tx), current)?;

@@ -100,7 +100,7 @@ impl<'a> Tx<'a> {
     /// at once.
     pub(crate) fn peek(&self, key: Key<'_>) -> Option<Collection<'_>> {
         let is_open =
-            |found: &Found| self.tables.keys.record(self.db, *found).visible(self.due_ms).is_some();
+            |found: &Found| self.tables.keys.header(self.db, *found).is_visible(self.due_ms);
         let found = self.tables.keys.find(self.db, key).filter(is_open)?;
         self.tables.keys.collection(self.db, found).map(|held| self.as_of_now(held))
     }
@@ -195,7 +195,9 @@ impl<'a> Tx<'a> {
         kind: Kind,
     ) -> bool {
         self.block_state.is_some()
-            && keys.all(|key| self.meet(self.key(key)).is_none_or(|(held, _)| held != Some(kind)))
+            && keys.all(|key| {
+                self.meet(self.key(key)).is_none_or(|header| header.kind() != Some(kind))
+            })
     }
 
     /// Returns the state that the command passed to [`Tx::wait`], if it is being run again.
@@ -326,7 +328,8 @@ impl Tx<'_> {
     /// Logs a small value anew, and a large one as a [`Change::Copy`]. `is_move` means that the deletion of `from`
     /// follows.
     pub(super) fn log_copy(&mut self, from: Key<'_>, (db, to): (StrongDb, Key<'_>), is_move: bool) {
-        let Some((found, held)) = self.tables.keys.find_record(self.db, from) else { return };
+        let Some(found) = self.tables.keys.find(self.db, from) else { return };
+        let held = self.tables.keys.record(self.db, found);
         let (own, end, is_collection) = (self.db, held.expires_at_ms, held.is_collection);
         let is_whole = is_collection || !self.tables.keys.is_large(own, found);
         if let Some(value) = portable_value(&held).filter(|_| is_whole) {
@@ -480,7 +483,7 @@ impl Tx<'_> {
             let is_over = held.is_some_and(|hash| hashes::is_empty(self.as_of_now(hash)));
             return Place { found: Some(found), is_over };
         };
-        let watched = self.tables.keys.record(self.db, found).version;
+        let watched = self.tables.keys.header(self.db, found).version();
         let limit = FIELDS_MIN + TURN_KEYS.saturating_sub(self.work.0) / KEYS_PER_FIELD;
         let (count, removal) = hashes::expire(hash, self.due_ms, limit);
         let (head, start) = (hash.head, self.changes.len());

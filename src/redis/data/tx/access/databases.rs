@@ -58,7 +58,7 @@ impl Tx<'_> {
         let count: usize = asked.iter().map(|slot| tables.keys.slot(db, slot).0).sum();
         let mut kept = Vec::new();
         let is_whole = spared.iter().all(|slot| {
-            let rest = tables.keys.page(db, slot, PageCursor::default(), |record| {
+            let rest = tables.keys.page_records(db, slot, PageCursor::default(), |record| {
                 tables.keys.unfold(db, record, |change| change.encode(&mut kept));
                 kept.len() <= count * DELETION_SIZE
             });
@@ -238,9 +238,9 @@ impl Tx<'_> {
     /// Deletes the keys of a slot that have not been written after `mark`.
     pub(in crate::tx) fn sweep(&mut self, slot: u32, mark: Version) {
         let mut keys = Vec::new();
-        self.tables.keys.page(self.db, slot, PageCursor::default(), |record| {
-            if record.version <= mark {
-                keys.push(record.key.to_vec());
+        self.tables.keys.page(self.db, slot, PageCursor::default(), |header| {
+            if header.version() <= mark {
+                keys.push(header.key().to_vec());
             }
             true
         });

@@ -10,7 +10,7 @@ use crate::{
     store::{
         Key,
         sequence::Steps,
-        strong::{Change, Found, Kind, Prefetched, deadline_of},
+        strong::{Change, Found, KeyHeader, Kind, Prefetched},
     },
     tx::removal::Removal,
 };
@@ -45,19 +45,30 @@ impl Tx<'_> {
         }
     }
 
-    /// Looks up a key of any type. Returns its type (`None` for a string) and the rest of its record, in which the
-    /// value of a collection is empty.
+    /// Looks up a key of any type.
     #[inline(always)]
-    pub fn meet(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
-        let found = self.find(key)?;
-        self.any(found)
+    pub fn meet(&mut self, key: Key<'_>) -> Option<KeyHeader<'_>> {
+        self.find(key).map(|found| self.tables.keys.header(self.db, found))
     }
 
     /// Like `meet`, but counts a keyspace hit or miss. For the commands for which Redis does.
     #[inline(always)]
-    pub(crate) fn read_any(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
-        let found = self.look_up(key)?;
-        self.any(found)
+    pub(crate) fn read_any(&mut self, key: Key<'_>) -> Option<KeyHeader<'_>> {
+        self.look_up(key).map(|found| self.tables.keys.header(self.db, found))
+    }
+
+    /// Like `meet`, or `read_any` if `is_read` is true, but returns the type and the value, which for a collection is
+    /// empty.
+    #[inline(always)]
+    pub(crate) fn get_any(
+        &mut self,
+        key: Key<'_>,
+        is_read: bool,
+    ) -> Option<(Option<Kind>, Held<'_>)> {
+        let found = if is_read { self.look_up(key) } else { self.find(key) }?;
+        let record = self.tables.keys.record(self.db, found);
+        let value = if record.is_collection { Some(&[][..]) } else { record.value };
+        Some((Kind::of(&record), Held::of(&Record { value, ..record }, 0)?))
     }
 
     /// Whether a key exists. Counts a keyspace hit or miss.
@@ -203,13 +214,6 @@ impl Tx<'_> {
         self.tables.keys.prefetch_in(self.db, keys, hashed);
     }
 
-    #[inline(always)]
-    fn any(&self, found: Found) -> Option<(Option<Kind>, Held<'_>)> {
-        let record = self.tables.keys.record(self.db, found);
-        let value = if record.is_collection { Some(&[][..]) } else { record.value };
-        Some((Kind::of(&record), Held::of(&Record { value, ..record }, 0)?))
-    }
-
     /// Returns the string at `found`. If `is_whole` is true, the command processes the whole value, which counts as
     /// work.
     #[inline(always)]
@@ -248,15 +252,15 @@ impl Tx<'_> {
     fn place(&mut self, key: Key<'_>) -> Place {
         self.work.0 += 1;
         self.check_readable(key);
-        let Some((found, record)) = self.tables.keys.find_record(self.db, key) else {
+        let Some((found, header)) = self.tables.keys.find_header(self.db, key) else {
             self.saw = self.saw.max(self.tables.last_change(self.db, key, None));
             return Place { found: None, is_over: false };
         };
-        self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(record.version)));
-        if record.expires_at_ms.is_some_and(|end| end <= self.due_ms) {
+        self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(header.version())));
+        if header.expires_at_ms().is_some_and(|end| end <= self.due_ms) {
             return self.expire(key);
         }
-        if deadline_of(&record).is_some_and(|deadline| deadline <= self.due_ms) {
+        if header.deadline().is_some_and(|deadline| deadline <= self.due_ms) {
             return self.expire_fields(key, found);
         }
         Place { found: Some(found), is_over: false }

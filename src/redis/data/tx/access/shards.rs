@@ -118,7 +118,7 @@ impl Tx<'_> {
         const KEY_COST: usize = 128;
         let mut keys = Vec::new();
         if *budget > 0 && self.tables.keys.slot(db, slot).0 > 0 {
-            self.tables.keys.page(db, slot, PageCursor::default(), |record| {
+            self.tables.keys.page_records(db, slot, PageCursor::default(), |record| {
                 keys.push(record.key.to_vec());
                 let size = record.key.len() + record.value.map_or(0, <[u8]>::len);
                 *budget = budget.saturating_sub(KEY_COST + size);

@@ -152,10 +152,11 @@ fn a_snapshot_beside_requests_is_the_tables_at_its_beginning() {
         run_some(100, &mut host, &mut drawing);
         let (expected, snapshot) = (contents(&host.tables), host.tables.begin_snapshot());
         let mut shown = BTreeSet::new();
-        while !host
-            .tables
-            .list_snapshot(snapshot, 100, |db, record| shown.extend([row(db, record)]))
-        {
+        while !host.tables.read_snapshot(snapshot, 100, |change| {
+            if let Change::Put { db, record } = change {
+                shown.insert(row(db, record));
+            }
+        }) {
             let before = host.tables.savepoint();
             run_some(4, &mut host, &mut drawing);
             if drawing.chance(30) {
@@ -179,8 +180,8 @@ fn pages_miss_no_key_whose_deletion_was_undone() {
         let (mut cursor, mut seen) = (PageCursor::default(), BTreeSet::new());
         for round in 0.. {
             let mut left = 2;
-            let rest = host.tables.keys.page(StrongDb::FIRST, 0, cursor, |record| {
-                seen.insert(record.key.to_vec());
+            let rest = host.tables.keys.page(StrongDb::FIRST, 0, cursor, |header| {
+                seen.insert(header.key().to_vec());
                 left -= 1;
                 left > 0
             });

@@ -15,6 +15,7 @@ use crate::{
         estimates::Estimates,
         features::Feature,
         following::Following,
+        header::KeyHeader,
         keys::Binding,
         libraries::Library,
         metadata::Metadata,
@@ -251,9 +252,10 @@ impl Tables {
         (other, source, copied): (StrongDb, Key<'_>, Copied),
     ) {
         self.features.add(Feature::CopiedStrings);
-        let Some((found, current)) = self.keys.find_record(other, source) else {
+        let Some(found) = self.keys.find(other, source) else {
             return self.delete(db, key, version);
         };
+        let current = self.keys.record(other, found);
         if current.is_collection {
             return self.skip(version);
         }
@@ -526,13 +528,12 @@ impl Tables {
         snapshots[snapshot.0].read(&mut self.keys, &mut garbage.pruned, size, show)
     }
 
-    /// Like `read_snapshot`, for a reader of the keys' names. It emits only records, and their values don't count
-    /// towards `size`. The record of a large collection has no elements.
+    /// Like `read_snapshot`, for a reader of the keys' names. Values don't count towards `size`.
     pub fn list_snapshot(
         &mut self,
         snapshot: SnapshotId,
         size: usize,
-        show: impl FnMut(StrongDb, Record<'_>),
+        show: impl FnMut(StrongDb, KeyHeader<'_>),
     ) -> bool {
         let OldValues { snapshots, garbage, .. } = &mut self.old_values;
         snapshots[snapshot.0].list(&self.keys, &mut garbage.pruned, size, show)

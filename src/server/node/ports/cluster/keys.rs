@@ -1,13 +1,12 @@
 //! CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT, which read this node's replica of the selected database.
 
-use base::{
-    proto::reply::ReplyWriter,
-    record::{Db, Record},
-    slot::Slot,
-};
+use base::{proto::reply::ReplyWriter, record::Db, slot::Slot};
 use data::{
     acl::User,
-    store::{Databases, PageCursor, strong::StrongDb},
+    store::{
+        Databases, PageCursor,
+        strong::{KeyHeader, StrongDb},
+    },
 };
 
 /// Maximum number of records that one request visits. Hash tags can put any number of keys into one slot.
@@ -60,14 +59,10 @@ impl KeysInSlot<'_> {
     /// whether the end of the slot was reached.
     fn visit(&self, mut look: impl FnMut(&[u8]) -> bool) -> bool {
         let (mut seen, from) = (0, PageCursor::default());
-        let visit = |record: Record<'_>| {
+        let visit = |header: KeyHeader<'_>| {
             seen += 1;
-            (record.visible(self.wall_ms).is_none() || look(record.key)) && seen < SEEN_MAX
+            (!header.is_visible(self.wall_ms) || look(header.key())) && seen < SEEN_MAX
         };
-        let rest = match self.db {
-            (Db::STRONG, db) => self.databases.strong.keys.page(db, self.slot.0, from, visit),
-            (level, _) => self.databases.store.page(level, self.slot, from, visit),
-        };
-        rest.is_none()
+        self.databases.page(self.db, self.slot, from, visit).is_none()
     }
 }

@@ -156,9 +156,9 @@ impl<'a> Assignment<'a> {
             None if self.mode == Mode::IfExists => return Ok(false),
             None if is_root => None,
             None => return Err(NOT_AT_ROOT),
-            Some((kind, _)) if kind != Some(Kind::Json) => return Err(WRONG_TYPE),
+            Some(header) if header.kind() != Some(Kind::Json) => return Err(WRONG_TYPE),
             Some(_) if is_root && self.mode == Mode::IfNew => return Ok(false),
-            Some((_, held)) if is_root && self.mode != Mode::Merge => held.expires_at_ms,
+            Some(header) if is_root && self.mode != Mode::Merge => header.expires_at_ms(),
             Some(_) => {
                 let mut is_set = false;
                 self.target.change(tx, name, &mut |editor, root, matches| {

@@ -128,7 +128,7 @@ impl Update {
         match self.method {
             Method::Delete => _ = tx.delete(key),
             Method::Replace => {
-                let end = tx.meet(key).and_then(|(_, current)| current.expires_at_ms);
+                let end = tx.meet(key).and_then(|header| header.expires_at_ms());
                 tx.put_collection(key, (self.head, end), &mut self.edit);
             }
             Method::Edit { lowers_deadline, drops_expiry } => {

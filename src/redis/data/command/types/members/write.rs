@@ -122,7 +122,7 @@ fn rewrite<'p>(
     (key, kind): (Key<'_>, Kind),
     pairs: impl Iterator<Item = Pair<'p>>,
 ) -> usize {
-    let (seed, end) = (tx.rng.bits(), tx.meet(key).and_then(|(_, current)| current.expires_at_ms));
+    let (seed, end) = (tx.rng.bits(), tx.meet(key).and_then(|header| header.expires_at_ms()));
     let (current, mut all) = (Members::of(tx.peek(key), kind), Vec::new());
     all.extend(current.pairs());
     pairs.for_each(|pair| all.push(pair));

@@ -33,8 +33,8 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (mut options, key) = (Options::of(tx, args, MAY_STORE)?, key(tx, args, 1)?);
-    let kind = match tx.read_any(key) {
-        Some((Some(kind @ (Kind::Set | Kind::SortedSet)), _)) => kind,
+    let kind = match tx.read_any(key).and_then(|header| header.kind()) {
+        Some(kind @ (Kind::Set | Kind::SortedSet)) => kind,
         _ => Kind::List,
     };
     // The order of a set is arbitrary, so Redis sorts it anyway for STORE and in scripts. Here the second case is any

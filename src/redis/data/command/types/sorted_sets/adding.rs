@@ -117,8 +117,7 @@ pub(crate) fn add<'a>(
         }
     }
     if batch.outgrows(set) {
-        let (seed, end) =
-            (tx.rng.bits(), tx.meet(key).and_then(|(_, current)| current.expires_at_ms));
+        let (seed, end) = (tx.rng.bits(), tx.meet(key).and_then(|header| header.expires_at_ms()));
         let (head, mut edit) = batch.rebuild(SortedSet::again(tx, key), seed);
         tx.put_collection(key, (head, end), &mut edit);
     } else {

@@ -215,7 +215,7 @@ impl<'a> Request<'a> {
 
 impl<'a> Source<'a> {
     fn read(tx: &mut Tx<'_>, key: Key<'a>) -> Checked<'a, Self> {
-        let is_plain = tx.meet(key).is_some_and(|(kind, _)| kind == Some(Kind::Set));
+        let is_plain = tx.meet(key).is_some_and(|header| header.kind() == Some(Kind::Set));
         let collection =
             tx.read_collection(key, if is_plain { Kind::Set } else { Kind::SortedSet })?;
         let elements = collection.map(|collection| collection.elements).unwrap_or_default();
