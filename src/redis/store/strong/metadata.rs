@@ -5,10 +5,10 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
-    change::Change,
+    change::{Change, StrongDb},
     following::Following,
     libraries::{Libraries, Library},
-    undo::{OldMetadata, Undo, VersionedShardState},
+    undo::{Kept, Undo, UndoEntry, VersionedShardState},
     users::LoggedUsers,
 };
 use base::{
@@ -33,6 +33,7 @@ impl Metadata {
         metadata
     }
 
+    #[inline]
     #[must_use]
     pub const fn libraries(&self) -> &Libraries {
         &self.libraries
@@ -87,13 +88,14 @@ impl Metadata {
                 let new = ShardState::decode(bytes).expect("it was checked with its change");
                 let old = self.shard_state.replace((version, Arc::new(new)));
                 if let Some(undo) = undo {
-                    undo.keep_shard_state(old);
+                    undo.keep(StrongDb::FIRST, &[], Kept::ShardState(old));
                 }
             }
             Change::Library { version, stamp, name, bytes } => {
                 let old = self.libraries.replace(name, Library::decode(bytes).map(Arc::new));
                 if let Some(undo) = undo {
-                    undo.keep_library(name, (old, (self.libraries.stamp, self.libraries.changed)));
+                    let versions = (self.libraries.stamp, self.libraries.changed);
+                    undo.keep(StrongDb::FIRST, name, Kept::Library(old, versions));
                 }
                 (self.libraries.stamp, self.libraries.changed) = (stamp, version);
             }
@@ -113,17 +115,19 @@ impl Metadata {
         }
     }
 
-    pub(super) fn restore(&mut self, old: OldMetadata) {
-        match old {
-            OldMetadata::Following(stream, value) => _ = self.following.replace(&stream, &value),
-            OldMetadata::Library(name, (library, versions)) => {
-                self.libraries.replace(&name, library);
+    /// Undoes a change of metadata. Ignores other steps.
+    pub(super) fn restore(&mut self, step: UndoEntry) {
+        match step {
+            UndoEntry::RestoreFollowing(stream, old) => _ = self.following.replace(&stream, &old),
+            UndoEntry::RestoreKept(_, name, Kept::Library(old, versions)) => {
+                self.libraries.replace(&name, old);
                 (self.libraries.stamp, self.libraries.changed) = versions;
             }
-            OldMetadata::ShardState(old) => self.shard_state = old,
-            OldMetadata::User(old) => {
+            UndoEntry::RestoreKept(_, _, Kept::ShardState(old)) => self.shard_state = old,
+            UndoEntry::RestoreUser(old) => {
                 Change::all(&old).flatten().for_each(|old| self.users.apply(old))
             }
+            _ => {}
         }
     }
 
@@ -144,7 +148,6 @@ impl Metadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::strong::undo::UndoEntry;
 
     const VERSION: Version = Version::from_bits(9);
 
@@ -168,8 +171,8 @@ mod tests {
             metadata.apply(change, Some(&mut undo));
             assert!(!digests.contains(&metadata.digest()), "{change:?}");
         }
-        while let Some(UndoEntry::RestoreMetadata(old)) = undo.pop() {
-            metadata.restore(old);
+        while let Some(step) = undo.pop() {
+            metadata.restore(step);
             assert_eq!(Some(metadata.digest()), digests.pop());
         }
         assert!(digests.is_empty());

@@ -8,7 +8,7 @@ use super::{
     database::Found,
     keys::Keys,
     snapshot::{Snapshot, SnapshotId},
-    undo::Undo,
+    undo::{Kept, Undo},
     whole::{SharedKey, SharedValue},
 };
 use crate::{garbage::Garbage, key::Key, large::Large};
@@ -47,7 +47,7 @@ impl OldValues {
 
     /// Drops a value. A tree is freed incrementally.
     pub fn discard(&mut self, value: SharedValue) {
-        value.into_tree().into_iter().for_each(|tree| self.garbage.pruned.add(tree));
+        value.discard(&mut self.garbage.pruned);
     }
 
     /// Like [`OldValues::discard`], for a whole key.
@@ -59,6 +59,16 @@ impl OldValues {
     #[inline(always)]
     pub(super) fn recording(&mut self) -> Option<&mut Undo> {
         self.keeps_undo.then_some(&mut self.undo)
+    }
+
+    /// Drops the undo before position `until`.
+    #[inline]
+    pub(super) fn forget_undo(&mut self, keys: &mut Keys, until: u64) {
+        self.undo.forget(until, |kept| match kept {
+            Kept::Flushed(old) => keys.release(old.slab_key, &mut self.garbage),
+            Kept::Value(value) => value.discard(&mut self.garbage.pruned),
+            Kept::Library(..) | Kept::ShardState(_) | Kept::Swapped(_) => {}
+        });
     }
 
     /// Offers a record that is about to change to the open snapshots, which save it if they still need it.
@@ -106,7 +116,7 @@ impl OldValues {
         let is_kept = |current: &Large| current.bytes().len() != size || size >= KEPT_SIZE_MIN;
         match database.large(found) {
             Some(current) if is_kept(current) => {
-                undo.keep(db, &[], SharedValue::Record(current.clone()))
+                undo.keep(db, &[], Kept::Value(SharedValue::Record(current.clone())))
             }
             _ => undo.note(db, key.bytes, Some(database.encoded(found).bytes())),
         }
@@ -114,7 +124,7 @@ impl OldValues {
 
     fn retire_tree(&mut self, db: StrongDb, record: &[u8], tree: SharedValue) {
         match self.recording() {
-            Some(undo) => undo.keep(db, record, tree),
+            Some(undo) => undo.keep(db, record, Kept::Value(tree)),
             None => self.discard(tree),
         }
     }
@@ -144,7 +154,7 @@ mod tests {
         assert!(retire(b"small", false).is_none());
         assert!(matches!(retire(b"new", true), Some(UndoEntry::Remove(_, key)) if key == b"new"));
         assert!(matches!(retire(b"small", true), Some(UndoEntry::Restore(..))));
-        assert!(matches!(retire(b"large", true), Some(UndoEntry::RestoreShared(..))));
+        assert!(matches!(retire(b"large", true), Some(UndoEntry::RestoreKept(..))));
     }
 
     #[test]

@@ -23,16 +23,13 @@ use base::{
 /// The kinds of undo step. A step is encoded as its bytes, followed by their size (u32), a database (u8) and its kind.
 const RESTORE: u8 = 0;
 const REMOVE: u8 = 1;
-const REARRANGE: u8 = 2;
-const RESTORE_SHARED: u8 = 3;
-const PATCH: u8 = 4;
-const MOVE_BACK: u8 = 5;
-const EDIT: u8 = 6;
-const RESTORE_SHARD_STATE: u8 = 8;
-const RENAME: u8 = 9;
-const RESTORE_LIBRARY: u8 = 11;
-const RESTORE_FOLLOWING: u8 = 12;
-const RESTORE_USER: u8 = 13;
+const KEPT: u8 = 2;
+const PATCH: u8 = 3;
+const MOVE_BACK: u8 = 4;
+const EDIT: u8 = 5;
+const RENAME: u8 = 6;
+const RESTORE_FOLLOWING: u8 = 7;
+const RESTORE_USER: u8 = 8;
 const TRAILER_SIZE: usize = 6;
 /// A buffer with more capacity than this shrinks when less than one part in [`SPARSE_PART`] of it is in use.
 const SHRUNK_SIZE_MIN: usize = KEPT_FOR_PEER;
@@ -43,29 +40,37 @@ pub(super) struct Undo {
     steps: OutBuf,
     /// Number of bytes that have been dropped from the front of `steps`.
     forgotten: u64,
-    /// Flushes and swaps, each with the position of its step.
-    old_bindings: VecDeque<(u64, OldBindings)>,
-    /// Large records and trees, each with the position of its step. `kept_size` is the sum of their overhead.
-    kept: VecDeque<(u64, SharedValue)>,
+    /// What the steps hold besides their bytes, each with the position of its step. `kept_size` is its total size.
+    kept: VecDeque<(u64, Kept)>,
     kept_size: usize,
-    /// Earlier libraries, each with the position of its step. Their sizes are in `kept_size`.
-    libraries: VecDeque<(u64, OldLibrary)>,
-    /// Earlier shard states, each with the position of its step.
-    shard_states: VecDeque<(u64, Option<VersionedShardState>)>,
 }
 
 /// The shard state, with the version of the change that set it.
 pub(super) type VersionedShardState = (Version, Arc<ShardState>);
 
-/// The library that a change has replaced, if any, and the (`stamp`, `changed`) of the libraries before it.
-pub(super) type OldLibrary = (Option<Arc<Library>>, (Version, Version));
+/// What undo holds without copying it.
+#[derive(Clone, Debug)]
+pub(super) enum Kept {
+    /// The binding before a flush, which keeps the flushed records alive.
+    Flushed(Binding),
+    /// The library that a change has replaced, if any, and the (`stamp`, `changed`) of the libraries before it. The
+    /// step's bytes are the library's name.
+    Library(Option<Arc<Library>>, (Version, Version)),
+    ShardState(Option<VersionedShardState>),
+    /// The bindings before a swap.
+    Swapped([(StrongDb, Binding); 2]),
+    /// For a tree, the step's bytes are its encoded record.
+    Value(SharedValue),
+}
 
-/// The bindings before a flush or swap.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum OldBindings {
-    /// The old binding keeps the flushed records alive.
-    Flush(StrongDb, Binding),
-    Swap([(StrongDb, Binding); 2]),
+impl Kept {
+    fn size(&self) -> usize {
+        match self {
+            Self::Library(library, _) => library.as_deref().map_or(0, Library::size),
+            Self::Value(value) => value.overhead(),
+            Self::Flushed(_) | Self::ShardState(_) | Self::Swapped(_) => 0,
+        }
+    }
 }
 
 pub(super) enum UndoEntry {
@@ -77,26 +82,17 @@ pub(super) enum UndoEntry {
     MoveBack(StrongDb, Vec<u8>, (u64, usize)),
     /// Applies an encoded patch.
     Patch(StrongDb, Vec<u8>),
-    Rearrange(OldBindings),
     /// Removes a key that did not exist before.
     Remove(StrongDb, Vec<u8>),
     /// Moves a large string from the first key back to the second, where it had this version.
     Rename((StrongDb, Vec<u8>), (StrongDb, Vec<u8>), Version),
     /// Restores an encoded record.
     Restore(StrongDb, Vec<u8>),
-    RestoreMetadata(OldMetadata),
-    /// Restores a large record, or a tree and the encoded record that referred to it.
-    RestoreShared(StrongDb, Vec<u8>, SharedValue),
-}
-
-pub(super) enum OldMetadata {
-    /// The stream and the value of a `Change::Following`.
-    Following(Vec<u8>, Vec<u8>),
-    /// The library of this name.
-    Library(Vec<u8>, OldLibrary),
-    ShardState(Option<VersionedShardState>),
-    /// A user or the users' stamp, as an encoded `Change::User`.
-    User(Vec<u8>),
+    /// Restores a part of the following state: the stream and the value of a `Change::Following`.
+    RestoreFollowing(Vec<u8>, Vec<u8>),
+    RestoreKept(StrongDb, Vec<u8>, Kept),
+    /// Restores a user or their stamp, by an encoded `Change::User`.
+    RestoreUser(Vec<u8>),
 }
 
 impl Undo {
@@ -115,11 +111,10 @@ impl Undo {
         self.push(current.unwrap_or(key), db, if current.is_some() { RESTORE } else { REMOVE });
     }
 
-    /// Records undo for a large value without copying it. `record` is the encoded record of a tree, or else empty.
-    pub(super) fn keep(&mut self, db: StrongDb, record: &[u8], value: SharedValue) {
-        self.kept_size += value.overhead();
-        self.kept.push_back((self.end(), value));
-        self.push(record, db, RESTORE_SHARED);
+    pub(super) fn keep(&mut self, db: StrongDb, bytes: &[u8], kept: Kept) {
+        self.kept_size += kept.size();
+        self.kept.push_back((self.end(), kept));
+        self.push(bytes, db, KEPT);
     }
 
     #[inline]
@@ -177,22 +172,6 @@ impl Undo {
         self.push(&bytes, StrongDb::FIRST, RESTORE_USER);
     }
 
-    pub(super) fn keep_library(&mut self, name: &[u8], old: OldLibrary) {
-        self.kept_size += old.0.as_deref().map_or(0, Library::size);
-        self.libraries.push_back((self.end(), old));
-        self.push(name, StrongDb::FIRST, RESTORE_LIBRARY);
-    }
-
-    pub(super) fn keep_shard_state(&mut self, current: Option<VersionedShardState>) {
-        self.shard_states.push_back((self.end(), current));
-        self.push(&[], StrongDb::FIRST, RESTORE_SHARD_STATE);
-    }
-
-    pub(super) fn record_bindings(&mut self, bindings: OldBindings) {
-        self.old_bindings.push_back((self.end(), bindings));
-        self.push(&[], StrongDb::FIRST, REARRANGE);
-    }
-
     #[inline]
     fn push(&mut self, bytes: &[u8], db: StrongDb, kind: u8) {
         self.steps.extend(bytes);
@@ -213,11 +192,6 @@ impl Undo {
         let bytes = all.split_off(all.len() - u32::from_le_bytes([a, b, c, d]) as usize);
         Some(match kind {
             RESTORE => UndoEntry::Restore(db, bytes),
-            RESTORE_SHARED => {
-                let (_, value) = self.kept.pop_back()?;
-                self.kept_size -= value.overhead();
-                UndoEntry::RestoreShared(db, bytes, value)
-            }
             EDIT => {
                 let mut fields = Fields::of(&bytes);
                 let (key, version, end) =
@@ -231,18 +205,9 @@ impl Undo {
             }
             RESTORE_FOLLOWING => {
                 let mut fields = Fields::of(&bytes);
-                let (stream, value) = (fields.sized()?.to_vec(), fields.rest()?.to_vec());
-                UndoEntry::RestoreMetadata(OldMetadata::Following(stream, value))
+                UndoEntry::RestoreFollowing(fields.sized()?.to_vec(), fields.rest()?.to_vec())
             }
-            RESTORE_LIBRARY => {
-                let (_, old) = self.libraries.pop_back()?;
-                self.kept_size -= old.0.as_deref().map_or(0, Library::size);
-                UndoEntry::RestoreMetadata(OldMetadata::Library(bytes, old))
-            }
-            RESTORE_SHARD_STATE => {
-                UndoEntry::RestoreMetadata(OldMetadata::ShardState(self.shard_states.pop_back()?.1))
-            }
-            RESTORE_USER => UndoEntry::RestoreMetadata(OldMetadata::User(bytes)),
+            RESTORE_USER => UndoEntry::RestoreUser(bytes),
             PATCH => UndoEntry::Patch(db, bytes),
             MOVE_BACK => {
                 let mut fields = Fields::of(&bytes);
@@ -256,33 +221,23 @@ impl Undo {
                 UndoEntry::Rename(key, source, fields.version()?)
             }
             REMOVE => UndoEntry::Remove(db, bytes),
-            _ => UndoEntry::Rearrange(self.old_bindings.pop_back()?.1),
+            _ => {
+                let (_, kept) = self.kept.pop_back()?;
+                self.kept_size -= kept.size();
+                UndoEntry::RestoreKept(db, bytes, kept)
+            }
         })
     }
 
-    /// Removes and returns the oldest kept value, if its step is before position `until`.
-    #[inline]
-    pub(super) fn forget_kept(&mut self, until: u64) -> Option<SharedValue> {
-        let (_, value) = self.kept.pop_front_if(|(at, _)| *at < until)?;
-        self.kept_size -= value.overhead();
-        Some(value)
-    }
-
-    /// Drops the steps before position `until`, whose kept values must have been taken. For each flush among them,
-    /// `release` is called with the index of the flushed database.
-    pub(super) fn forget(&mut self, until: u64, mut release: impl FnMut(usize)) {
+    /// Drops the steps before position `until`, and passes what they have kept to `release`.
+    pub(super) fn forget(&mut self, until: u64, mut release: impl FnMut(Kept)) {
         let count = until.saturating_sub(self.forgotten);
         let was_large = self.steps.capacity() > SHRUNK_SIZE_MIN;
         self.steps.consume_of_peer(count as usize);
         self.forgotten += count;
-        while let Some((_, (old, _))) = self.libraries.pop_front_if(|(at, _)| *at < until) {
-            self.kept_size -= old.as_deref().map_or(0, Library::size);
-        }
-        while self.shard_states.pop_front_if(|(at, _)| *at < until).is_some() {}
-        while let Some((_, bindings)) = self.old_bindings.pop_front_if(|(at, _)| *at < until) {
-            if let OldBindings::Flush(_, Binding { slab_key, .. }) = bindings {
-                release(slab_key);
-            }
+        while let Some((_, kept)) = self.kept.pop_front_if(|(at, _)| *at < until) {
+            self.kept_size -= kept.size();
+            release(kept);
         }
         if was_large && self.steps.len() <= self.steps.capacity() / SPARSE_PART {
             self.shrink();

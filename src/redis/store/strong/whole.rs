@@ -56,6 +56,10 @@ impl SharedValue {
         if let Self::Tree(_, tree) = self { Some(tree) } else { None }
     }
 
+    pub(super) fn discard(self, pruned: &mut Pruned) {
+        self.into_tree().into_iter().for_each(|tree| pruned.add(tree));
+    }
+
     /// Returns the bytes that count as overhead while the value is held. A tree doesn't count, because most of its
     /// nodes usually stay in use.
     pub(super) fn overhead(&self) -> usize {
@@ -98,7 +102,7 @@ impl SharedKey {
     }
 
     pub(super) fn discard(self, pruned: &mut Pruned) {
-        self.value.and_then(SharedValue::into_tree).into_iter().for_each(|tree| pruned.add(tree));
+        self.value.into_iter().for_each(|value| value.discard(pruned));
     }
 
     #[must_use]

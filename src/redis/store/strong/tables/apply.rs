@@ -22,7 +22,7 @@ use crate::{
         old_values::OldValues,
         patch::Patch,
         snapshot::{Snapshot, SnapshotId},
-        undo::{OldBindings, OldMetadata, UndoEntry},
+        undo::{Kept, UndoEntry},
         whole::{SharedValue, WholeKey},
     },
 };
@@ -358,7 +358,7 @@ impl Tables {
         let empty = self.keys.add_empty(db, version, self.metadata.shard_state().is_some());
         let old = self.bind(db, empty);
         match self.old_values.recording() {
-            Some(undo) => undo.record_bindings(OldBindings::Flush(db, old)),
+            Some(undo) => undo.keep(db, &[], Kept::Flushed(old)),
             None => self.keys.release(old.slab_key, &mut self.old_values.garbage),
         }
         self.version = version;
@@ -389,8 +389,8 @@ impl Tables {
         let new = [(first, to(second)), (second, to(first))];
         let [one, other] = new.map(|(db, binding)| (db, self.bind(db, binding)));
         if let Some(undo) = self.old_values.recording() {
-            // Undo restores the last one first, because both may be the same database.
-            undo.record_bindings(OldBindings::Swap([other, one]));
+            // Undo restores them in reverse order, because both may be the same database.
+            undo.keep(first, &[], Kept::Swapped([other, one]));
         }
         self.version = version;
     }
@@ -419,11 +419,11 @@ impl Tables {
             && let Some(step) = self.old_values.undo.pop()
         {
             match step {
-                UndoEntry::Rearrange(OldBindings::Flush(db, old)) => {
+                UndoEntry::RestoreKept(db, _, Kept::Flushed(old)) => {
                     let new = self.bind(db, old);
                     self.keys.release(new.slab_key, &mut self.old_values.garbage);
                 }
-                UndoEntry::Rearrange(OldBindings::Swap(both)) => {
+                UndoEntry::RestoreKept(_, _, Kept::Swapped(both)) => {
                     both.into_iter().for_each(|(db, old)| _ = self.bind(db, old));
                 }
                 UndoEntry::MoveBack(db, key, to) => {
@@ -441,12 +441,12 @@ impl Tables {
                     let steps = steps.into_iter().rev().filter(|_| !planted(Mutant::EditNotUndone));
                     self.edit((db, key), current, stamp, (steps, 0));
                 }
-                UndoEntry::RestoreShared(db, bytes, SharedValue::Tree(head, tree)) => {
+                UndoEntry::RestoreKept(db, bytes, Kept::Value(SharedValue::Tree(head, tree))) => {
                     let Record { key, version, expires_at_ms, .. } =
                         Encoded::at_start_of(&bytes).record();
                     self.put_tree((db, self.keys.key(key)), head, (version, expires_at_ms), tree);
                 }
-                UndoEntry::RestoreShared(db, _, SharedValue::Record(record)) => {
+                UndoEntry::RestoreKept(db, _, Kept::Value(SharedValue::Record(record))) => {
                     let key = self.keys.key(record.record().key);
                     self.put_large(db, key, self.keys.find(db, key), &record);
                 }
@@ -457,12 +457,13 @@ impl Tables {
                         version,
                     );
                 }
-                UndoEntry::RestoreMetadata(old) => {
-                    if matches!(old, OldMetadata::Library(..)) {
-                        self.indexes.on_definitions_changed();
-                    }
-                    self.metadata.restore(old);
+                UndoEntry::RestoreKept(_, _, Kept::Library(..)) => {
+                    self.metadata.restore(step);
+                    self.indexes.on_definitions_changed();
                 }
+                UndoEntry::RestoreFollowing(..)
+                | UndoEntry::RestoreKept(_, _, Kept::ShardState(_))
+                | UndoEntry::RestoreUser(_) => self.metadata.restore(step),
                 UndoEntry::Remove(db, key) => self.remove(db, self.keys.key(&key)),
                 UndoEntry::Restore(db, bytes) => {
                     let record = Encoded::at_start_of(&bytes).record();
@@ -492,11 +493,7 @@ impl Tables {
 
     /// Drops the undo of the changes before `until`, which will never be rolled back.
     pub fn forget_undo(&mut self, until: Savepoint) {
-        while let Some(value) = self.old_values.undo.forget_kept(until.undo) {
-            self.old_values.discard(value);
-        }
-        let OldValues { undo, garbage, .. } = &mut self.old_values;
-        undo.forget(until.undo, |slab_key| self.keys.release(slab_key, garbage));
+        self.old_values.forget_undo(&mut self.keys, until.undo);
     }
 }
 

@@ -13,6 +13,7 @@ use crate::{
         collection::{CollectionHeader, Kind, PACKED_SIZE_MAX, Storage},
         keys::{EditTarget, Stamp},
         old_values::OldValues,
+        undo::Kept,
         whole::SharedValue,
     },
 };
@@ -143,7 +144,7 @@ impl Tables {
             std::iter::once(step).chain(steps).for_each(|step| step.apply(tree, pruned));
             size = tree.size() as u64;
             let record = self.keys.database(db).encoded(current.found).bytes();
-            undo.keep(db, record, SharedValue::Tree(current.head, copy));
+            undo.keep(db, record, Kept::Value(SharedValue::Tree(current.head, copy)));
         }
         if stamp.1 == current.stamp.1 {
             self.keys.renew(db, current.found, stamp.0, (old, size));
