@@ -1,5 +1,5 @@
-//! [`Keys`] has the records of all strong databases, and what WATCH must know of their past. Other crates only look
-//! keys up here. They change them through `Tables`, which first saves the old values.
+//! [`Keys`] has the records of all strong databases, and what WATCH must know of their past. Other crates look keys
+//! up here, but change them through `Tables`, which first saves the old values.
 //!
 //! A database number is *bound* to a `Database`, so that a flush or swap takes constant time. A flushed `Database`
 //! stays until undo and all snapshots have released it.
@@ -173,6 +173,12 @@ impl Keys {
         database.collection(&database.encoded(found).record())
     }
 
+    /// Returns the collection of a key, expired or not.
+    #[must_use]
+    pub fn collection_of(&self, db: StrongDb, key: &[u8]) -> Option<Collection<'_>> {
+        self.database(db).collection(&self.get(db, key)?)
+    }
+
     /// Returns a key with all that it holds. `record` is the key's current record.
     #[must_use]
     pub fn whole<'a>(&'a self, db: StrongDb, record: Record<'a>) -> WholeKey<'a> {
@@ -299,6 +305,7 @@ impl Keys {
     }
 
     /// Returns the sums over all databases, including the staging databases.
+    #[inline]
     #[must_use]
     pub const fn totals(&self) -> Totals {
         self.totals
@@ -548,7 +555,7 @@ impl Keys {
         self.bindings.iter().map(|binding| binding.replaced).max().unwrap_or_default()
     }
 
-    /// Returns a version after which a key has not changed. After an undo, that may be one which no change has.
+    /// Returns a version after which a key has not changed. After an undo it may be above the version of the tables.
     #[inline]
     pub(super) fn change_bound(
         &self,

@@ -79,9 +79,7 @@ impl MismatchCounter {
     fn len_of(&mut self, record: Record<'_>) -> Option<usize> {
         let (db, tables) = (StrongDb::FIRST, &mut self.scratch);
         tables.apply_at(Change::Put { db, record: Record { key: b"", ..record } }, None);
-        Some(
-            tables.keys.collection(db, tables.keys.find(db, tables.keys.key(b""))?)?.elements.len(),
-        )
+        Some(tables.keys.collection_of(db, b"")?.elements.len())
     }
 }
 

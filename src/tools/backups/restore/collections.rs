@@ -53,10 +53,7 @@ impl KeyAssembler {
 
 fn drain(tables: &mut Tables, visit: &mut Visit<'_>) -> Result<(), Failure> {
     let Some((db, record)) = tables.keys.records().next() else { return Ok(()) };
-    let stored = tables
-        .keys
-        .find(db, tables.keys.key(record.key))
-        .and_then(|found| tables.keys.collection(db, found));
+    let stored = tables.keys.collection_of(db, record.key);
     let has_content = |value: &Value| value.count() > 0 || matches!(value, Value::Stream(_));
     match stored.filter(|stored| !stored.elements.is_empty()).map(value_of).filter(has_content) {
         Some(value) => visit(Destination::Numbered(db.number()), record, Some(&value))?,

@@ -172,10 +172,7 @@ impl Lost {
         record: Record<'_>,
         version: Option<Version>,
     ) -> io::Result<()> {
-        let collection = tables
-            .keys
-            .find(db, tables.keys.key(record.key))
-            .and_then(|found| tables.keys.collection(db, found));
+        let collection = tables.keys.collection_of(db, record.key);
         let value = match collection {
             None => Value::String(record.value.unwrap_or_default().to_vec()),
             // A repair has lost all elements.
