@@ -98,7 +98,7 @@ impl Member {
     }
 
     pub(crate) fn has(&self, key: &str) -> bool {
-        self.tables.find(StrongDb::FIRST, self.tables.key(key.as_bytes())).is_some()
+        self.tables.keys.find(StrongDb::FIRST, self.tables.keys.key(key.as_bytes())).is_some()
     }
 
     pub(crate) fn with<T>(&mut self, work: impl FnOnce(&mut Replicator, &mut Turn<'_>) -> T) -> T {

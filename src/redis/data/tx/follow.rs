@@ -53,7 +53,7 @@ pub(super) fn apply(
     reply: &mut ReplyWriter<'_>,
 ) {
     let (stream, expected, new) = (word(args, 3), word(args, 4), word(args, 5));
-    if slot_of(args, tx.peek_tables().slots()).is_none() {
+    if slot_of(args, tx.peek_tables().keys.slots()).is_none() {
         return reply.error(BAD_SLOT);
     }
     if let Err(error) = check_position(tx, [stream, expected, new], "POSITION") {
@@ -133,7 +133,9 @@ fn check_position(
 /// Replaces databases by their staging databases, and empties all staging databases.
 fn switch(tx: &mut Tx<'_>, databases: BTreeSet<StrongDb>) {
     for db in databases {
-        if tx.peek_tables().counts(db).keys + tx.peek_tables().counts(db.staging()).keys > 0 {
+        if tx.peek_tables().keys.counts(db).keys + tx.peek_tables().keys.counts(db.staging()).keys
+            > 0
+        {
             tx.set_following_field(Following::STAGING, &[1]);
             tx.swap(db, db.staging());
         }
@@ -334,7 +336,7 @@ impl Batch<'_, '_> {
     fn sweep(&mut self, args: Args<'_>) -> Result<(), &'static str> {
         let slot = |at| integer(word(args, at)).and_then(|slot| u32::try_from(slot).ok());
         let (first, last) = slot(2).zip(slot(3)).ok_or(BAD_SLOT)?;
-        if first > last || last >= self.tx.peek_tables().slots() {
+        if first > last || last >= self.tx.peek_tables().keys.slots() {
             return Err(BAD_SLOT);
         }
         let mark = self.tx.following().mark().ok_or("ERR FOLLOW SWEEP without FOLLOW MARK")?;

@@ -73,7 +73,8 @@ impl Requests {
         mut goes_on: impl FnMut(&mut Tx<'a>, &Replies, usize) -> bool,
     ) -> Stop {
         let context = &self.context;
-        let review = context.credentials.review(|stamp| tx.peek_tables().users_after(stamp));
+        let review =
+            context.credentials.review(|stamp| tx.peek_tables().metadata.users_after(stamp));
         tx.caller = Caller::new(context, review, tx.options.shares_values);
         if tx.caller.has_changed_user {
             tx.see_users();
@@ -242,7 +243,7 @@ impl Requests {
     /// the request with an error.
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
-        let shard_state = tx.peek_tables().shard_state().filter(|_| tx.is_sharded);
+        let shard_state = tx.peek_tables().metadata.shard_state().filter(|_| tx.is_sharded);
         let verdict = |shard_state| self.verdict(at, shard_state, tx.options.is_relayed);
         match shard_state.map_or(Verdict::Here(None), verdict) {
             Verdict::CrossSlot => {
@@ -379,7 +380,7 @@ impl Requests {
         tx.follow_definitions();
         tx.request.nesting = Some(Nesting::new(tx.peek_tables().indexes().next_number()));
         lua.begin_request(tx.options.limits, tx.meter.deadline());
-        let mut judge = Judge::begin(self, at, tx.peek_tables().slots(), tx.is_sharded);
+        let mut judge = Judge::begin(self, at, tx.peek_tables().keys.slots(), tx.is_sharded);
         let outcome = match self.called(at) {
             called if matches!(called.run, Run::Libraries | Run::Script) => self
                 .step((called, self.args(at)), (changes, &mut judge), tx, lua, reply)
@@ -413,9 +414,9 @@ impl Requests {
             let key = tx.key(key);
             tx.db = db;
             // The lookup deletes the key if it has expired.
-            let kind = tx.meet(key).map(|(kind, _)| kind);
+            let kind = tx.meet(key).map(|header| header.kind());
             let is_changed =
-                kind.is_some() != watch.existed || tx.tables().has_changed(db, key, watch);
+                kind.is_some() != watch.existed || tx.tables().keys.has_changed(db, key, watch);
             // Only the leader knows which changes of a stream or hash were quiet, that is, invisible to WATCH.
             let may_be_quiet = matches!(kind, Some(Some(Kind::Hash | Kind::Stream)));
             if is_changed && may_be_quiet && tx.options.mode == Mode::Follower {

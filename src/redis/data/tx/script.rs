@@ -76,7 +76,7 @@ pub(super) fn run(
     let shortage = context.shortage.as_deref().or(tx.options.shortage);
     let call = Call { code, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
-    let review = context.credentials.review(|stamp| tx.peek_tables().users_after(stamp));
+    let review = context.credentials.review(|stamp| tx.peek_tables().metadata.users_after(stamp));
     // KEYS and ARGV are created before the interpreter can check its memory.
     if tx.meter.check_size(args.size() + args.len() * MEMORY_PER_VALUE).is_err() {
         return false;
@@ -155,7 +155,8 @@ impl ScriptCalls<'_, '_> {
         if tx.caller.speaks_cluster && lists_keys(called) {
             return Ok(());
         }
-        if let Some(shard_state) = tx.peek_tables().shard_state().filter(|_| tx.is_sharded) {
+        if let Some(shard_state) = tx.peek_tables().metadata.shard_state().filter(|_| tx.is_sharded)
+        {
             let named = tx.request.slot.map_or(Route::Anywhere, Route::Slot);
             if named.with_keys((called, request), shard_state.holding.owners.slots()) != named {
                 return Err(String::from(if lists_keys(called) { ALL_SHARDS } else { OTHER_SLOT }));

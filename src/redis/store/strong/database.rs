@@ -5,11 +5,13 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
     collection::{
-        Collection, CollectionHeader, Storage, deadline_of, has_deadline, is_stream, set_tree_size,
-        stored_size, tree_of,
+        Collection, CollectionHeader, Storage, has_deadline, is_stream, set_tree_size, stored_size,
+        tree_of,
     },
     expiry::ExpiryBounds,
+    header::KeyHeader,
     patch::Patch,
+    whole::SharedValue,
 };
 use crate::{
     arena::{Arena, Handle},
@@ -19,7 +21,7 @@ use crate::{
     large::Large,
     occupancy::Occupancy,
     sequence::{Pack, Sequence, Tree},
-    table::Table,
+    table::{RECORD_COST, Table},
 };
 use base::{
     probe::{Mutant, planted},
@@ -59,14 +61,24 @@ const DEADLINE_COST: usize = 16 * EXPIRED_COST;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub keys: u64,
-    /// Size of the records and their elements, without the overhead of tables and allocator.
-    pub bytes: u64,
+    /// The size of the records and their elements, from which that of a checkpoint or a slot move is estimated.
+    pub stored_bytes: u64,
+    /// What the records and their elements count against the memory limit.
+    pub resident_bytes: u64,
     pub expiring: u64,
     /// The sum of the expiry times of the `expiring` keys, in Unix milliseconds.
     pub ends: u128,
     /// Number of hashes with expiring fields.
     pub with_deadline: u64,
     pub streams: u64,
+}
+
+/// The sums of the [`Counts`] that each request may need.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    pub keys: u64,
+    pub stored_bytes: u64,
+    pub resident_bytes: u64,
 }
 
 /// The location of a key's record. Valid only until the next change.
@@ -82,9 +94,16 @@ impl Counts {
     }
 
     #[inline(always)]
+    const fn resize(&mut self, by: i64) {
+        self.stored_bytes = self.stored_bytes.wrapping_add_signed(by);
+        self.resident_bytes = self.resident_bytes.wrapping_add_signed(by);
+    }
+
+    #[inline(always)]
     fn change(&mut self, record: &Record<'_>, by: i64) {
         self.keys = self.keys.wrapping_add_signed(by);
-        self.bytes = self.bytes.wrapping_add_signed(by * stored_size(record) as i64);
+        self.resize(by * stored_size(record) as i64);
+        self.resident_bytes = self.resident_bytes.wrapping_add_signed(by * RECORD_COST as i64);
         if let Some(end) = record.expires_at_ms {
             self.expiring = self.expiring.wrapping_add_signed(by);
             self.ends = self.ends.wrapping_add_signed(i128::from(by) * i128::from(end));
@@ -97,12 +116,28 @@ impl Counts {
     }
 }
 
+impl Totals {
+    #[inline(always)]
+    pub(super) const fn add(&mut self, counts: &Counts) {
+        self.keys += counts.keys;
+        self.stored_bytes += counts.stored_bytes;
+        self.resident_bytes += counts.resident_bytes;
+    }
+
+    #[inline(always)]
+    pub(super) const fn subtract(&mut self, counts: &Counts) {
+        self.keys -= counts.keys;
+        self.stored_bytes -= counts.stored_bytes;
+        self.resident_bytes -= counts.resident_bytes;
+    }
+}
+
 /// Returns when the leader must next look at a record, because the key expires or a field may.
 #[inline(always)]
-fn due_ms(record: &Record<'_>) -> Option<u64> {
-    match deadline_of(record).filter(|_| !planted(Mutant::OverlooksDeadlines)) {
-        Some(deadline) => Some(deadline.min(record.expires_at_ms.unwrap_or(u64::MAX))),
-        None => record.expires_at_ms,
+fn due_ms(header: KeyHeader<'_>) -> Option<u64> {
+    match header.deadline().filter(|_| !planted(Mutant::OverlooksDeadlines)) {
+        Some(deadline) => Some(deadline.min(header.expires_at_ms().unwrap_or(u64::MAX))),
+        None => header.expires_at_ms(),
     }
 }
 
@@ -179,6 +214,16 @@ impl Database {
         self.arena.large(found.handle)
     }
 
+    /// Returns a tree or a large record without copying it, and `None` for any other record.
+    pub(super) fn share(&self, found: Found) -> Option<SharedValue> {
+        match CollectionHeader::of(&self.encoded(found).record()) {
+            Some((head, Storage::Tree { number, .. })) => {
+                Some(SharedValue::Tree(head, self.trees[number].clone()))
+            }
+            _ => self.large(found).cloned().map(SharedValue::Record),
+        }
+    }
+
     /// Prefetches the key's slot, the first of the three memory loads that a lookup waits for: slot, bucket and record.
     #[inline]
     pub(super) fn prefetch_slot(&self, key: Key<'_>) {
@@ -201,8 +246,8 @@ impl Database {
         }
     }
 
-    /// Stores a record and returns its encoding. `found` is the location of the key's current record, and `hashing` is
-    /// (number of slots, hash seed).
+    /// Stores a record and returns its location. `found` is that of the key's current record, and `hashing` is (number
+    /// of slots, hash seed).
     #[inline(always)]
     pub(super) fn put(
         &mut self,
@@ -210,7 +255,7 @@ impl Database {
         found: Option<Found>,
         record: &Record<'_>,
         hashing: (u32, u64),
-    ) -> &[u8] {
+    ) -> Found {
         let found = if let Some(found @ Found { handle, .. }) = found
             && let old = self.arena.get(handle).record()
             && record.is_shaped_like(&old)
@@ -223,7 +268,7 @@ impl Database {
             self.place(key, found, record, hashing)
         };
         self.count_in(key, found, record);
-        self.encoded(found).bytes()
+        found
     }
 
     /// Like [`Database::put`], for a record that already has its own allocation.
@@ -253,7 +298,7 @@ impl Database {
         bytes[version_at..][..size_of::<Version>()]
             .copy_from_slice(&version.to_bits().to_le_bytes());
         set_tree_size(&mut bytes[..size], new);
-        self.counts.bytes = self.counts.bytes + new - old;
+        self.counts.resize(new as i64 - old as i64);
         self.newest = self.newest.max(version);
     }
 
@@ -263,14 +308,14 @@ impl Database {
         self.counts.change(&self.arena.get(handle).record(), -1);
         patch.apply_to(self.arena.large_mut(handle).expect("a large record"));
         self.count_in(key, found, &patch.part);
-        self.counts.bytes += (patch.encoded_size() - patch.part.encoded_size()) as u64;
+        self.counts.resize((patch.encoded_size() - patch.part.encoded_size()) as i64);
     }
 
     #[inline(always)]
     fn count_in(&mut self, key: Key<'_>, found: Found, record: &Record<'_>) {
         self.counts.change(record, 1);
         self.newest = self.newest.max(record.version);
-        if let Some(end) = due_ms(record) {
+        if let Some(end) = due_ms(KeyHeader::of(*record)) {
             let slot = key.slot.index();
             self.expiry.note((slot, &self.slots[slot]), found.bucket, end);
         }
@@ -287,7 +332,7 @@ impl Database {
         let (Some(found), slot) = (self.find(key), key.slot.index()) else { return };
         self.slots[slot].move_back(found.bucket, to);
         if let Some((moved, current)) = self.find_encoded(key)
-            && let Some(end) = due_ms(&current.record())
+            && let Some(end) = due_ms(KeyHeader::of(current.record()))
         {
             self.expiry.note((slot, &self.slots[slot]), moved.bucket, end);
         }
@@ -409,11 +454,11 @@ impl Database {
             let (group, mut earliest) = (table.group(first), u64::MAX);
             group.clone().for_each(|(_, handle)| self.arena.prefetch(handle));
             for current in group.map(|(_, handle)| self.arena.get(handle)) {
-                let record = current.record();
-                let cost = match due_ms(&record) {
+                let header = KeyHeader::of(current.record());
+                let cost = match due_ms(header) {
                     Some(due) if due <= wall_ms => {
-                        found(record.key);
-                        if has_deadline(&record) { DEADLINE_COST } else { EXPIRED_COST }
+                        found(header.key());
+                        if header.deadline().is_some() { DEADLINE_COST } else { EXPIRED_COST }
                     }
                     due => {
                         earliest = earliest.min(due.unwrap_or(u64::MAX));

@@ -6,10 +6,11 @@ use std::{collections::VecDeque, sync::Arc};
 
 use super::{
     change::{Change, StrongDb},
+    keys::Binding,
     libraries::Library,
     patch::Patch,
+    whole::SharedValue,
 };
-use crate::{large::Large, sequence::Tree};
 use base::{
     buffer::{KEPT_FOR_PEER, OutBuf},
     record::{
@@ -22,17 +23,13 @@ use base::{
 /// The kinds of undo step. A step is encoded as its bytes, followed by their size (u32), a database (u8) and its kind.
 const RESTORE: u8 = 0;
 const REMOVE: u8 = 1;
-const REARRANGE: u8 = 2;
-const RESTORE_KEPT: u8 = 3;
-const PATCH: u8 = 4;
-const MOVE_BACK: u8 = 5;
-const EDIT: u8 = 6;
-const RESTORE_TREE: u8 = 7;
-const RESTORE_SHARD_STATE: u8 = 8;
-const RENAME: u8 = 9;
-const RESTORE_LIBRARY: u8 = 11;
-const RESTORE_FOLLOWING: u8 = 12;
-const RESTORE_USER: u8 = 13;
+const KEPT: u8 = 2;
+const PATCH: u8 = 3;
+const MOVE_BACK: u8 = 4;
+const EDIT: u8 = 5;
+const RENAME: u8 = 6;
+const RESTORE_FOLLOWING: u8 = 7;
+const RESTORE_USER: u8 = 8;
 const TRAILER_SIZE: usize = 6;
 /// A buffer with more capacity than this shrinks when less than one part in [`SPARSE_PART`] of it is in use.
 const SHRUNK_SIZE_MIN: usize = KEPT_FOR_PEER;
@@ -43,42 +40,37 @@ pub(super) struct Undo {
     steps: OutBuf,
     /// Number of bytes that have been dropped from the front of `steps`.
     forgotten: u64,
-    /// Flushes and swaps, each with the position of its step.
-    old_bindings: VecDeque<(u64, OldBindings)>,
-    /// Large records, each with the position of its step. `kept_size` is the sum of their sizes.
-    kept: VecDeque<(u64, Large)>,
+    /// What the steps hold besides their bytes, each with the position of its step. `kept_size` is its total size.
+    kept: VecDeque<(u64, Kept)>,
     kept_size: usize,
-    /// Trees, each with the position of its step.
-    trees: VecDeque<(u64, Tree)>,
-    /// Earlier libraries, each with the position of its step. Their sizes are in `kept_size`.
-    libraries: VecDeque<(u64, OldLibrary)>,
-    /// Earlier shard states, each with the position of its step.
-    shard_states: VecDeque<(u64, Option<VersionedShardState>)>,
 }
 
 /// The shard state, with the version of the change that set it.
 pub(super) type VersionedShardState = (Version, Arc<ShardState>);
 
-/// The library that a change has replaced, if any, and the (`stamp`, `changed`) of the libraries before it.
-pub(super) type OldLibrary = (Option<Arc<Library>>, (Version, Version));
-
-/// Maps a database number to the `Database` that holds its records, and says when that mapping last changed.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Binding {
-    /// Index into `Tables::databases`.
-    pub(super) slab_key: usize,
-    /// The version of the last flush or swap.
-    pub(super) replaced: Version,
-    /// No key that was created after this version has been removed by a flush or swap.
-    pub(super) lost: Version,
+/// What undo holds without copying it.
+#[derive(Clone, Debug)]
+pub(super) enum Kept {
+    /// The binding before a flush, which keeps the flushed records alive.
+    Flushed(Binding),
+    /// The library that a change has replaced, if any, and the (`stamp`, `changed`) of the libraries before it. The
+    /// step's bytes are the library's name.
+    Library(Option<Arc<Library>>, (Version, Version)),
+    ShardState(Option<VersionedShardState>),
+    /// The bindings before a swap.
+    Swapped([(StrongDb, Binding); 2]),
+    /// For a tree, the step's bytes are its encoded record.
+    Value(SharedValue),
 }
 
-/// The bindings before a flush or swap.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum OldBindings {
-    /// The old binding keeps the flushed records alive.
-    Flush(StrongDb, Binding),
-    Swap([(StrongDb, Binding); 2]),
+impl Kept {
+    fn size(&self) -> usize {
+        match self {
+            Self::Library(library, _) => library.as_deref().map_or(0, Library::size),
+            Self::Value(value) => value.overhead(),
+            Self::Flushed(_) | Self::ShardState(_) | Self::Swapped(_) => 0,
+        }
+    }
 }
 
 pub(super) enum UndoEntry {
@@ -90,7 +82,6 @@ pub(super) enum UndoEntry {
     MoveBack(StrongDb, Vec<u8>, (u64, usize)),
     /// Applies an encoded patch.
     Patch(StrongDb, Vec<u8>),
-    Rearrange(OldBindings),
     /// Removes a key that did not exist before.
     Remove(StrongDb, Vec<u8>),
     /// Moves a large string from the first key back to the second, where it had this version.
@@ -99,12 +90,7 @@ pub(super) enum UndoEntry {
     Restore(StrongDb, Vec<u8>),
     /// Restores a part of the following state: the stream and the value of a `Change::Following`.
     RestoreFollowing(Vec<u8>, Vec<u8>),
-    RestoreLarge(StrongDb, Large),
-    /// Restores or deletes the library of this name.
-    RestoreLibrary(Vec<u8>, OldLibrary),
-    /// Restores an encoded record, and the tree that it referred to.
-    RestoreTree(StrongDb, Vec<u8>, Tree),
-    RestoreShardState(Option<VersionedShardState>),
+    RestoreKept(StrongDb, Vec<u8>, Kept),
     /// Restores a user or their stamp, by an encoded `Change::User`.
     RestoreUser(Vec<u8>),
 }
@@ -125,17 +111,10 @@ impl Undo {
         self.push(current.unwrap_or(key), db, if current.is_some() { RESTORE } else { REMOVE });
     }
 
-    /// Records undo for a large record that is about to be replaced or removed, without copying it.
-    pub(super) fn keep(&mut self, db: StrongDb, current: &Large) {
-        self.kept.push_back((self.end(), current.clone()));
-        self.kept_size += current.bytes().len();
-        self.push(&[], db, RESTORE_KEPT);
-    }
-
-    /// Records undo for a record that refers to a tree, and keeps the tree.
-    pub(super) fn keep_tree(&mut self, db: StrongDb, current: &[u8], tree: Tree) {
-        self.trees.push_back((self.end(), tree));
-        self.push(current, db, RESTORE_TREE);
+    pub(super) fn keep(&mut self, db: StrongDb, bytes: &[u8], kept: Kept) {
+        self.kept_size += kept.size();
+        self.kept.push_back((self.end(), kept));
+        self.push(bytes, db, KEPT);
     }
 
     #[inline]
@@ -193,22 +172,6 @@ impl Undo {
         self.push(&bytes, StrongDb::FIRST, RESTORE_USER);
     }
 
-    pub(super) fn keep_library(&mut self, name: &[u8], old: OldLibrary) {
-        self.kept_size += old.0.as_deref().map_or(0, Library::size);
-        self.libraries.push_back((self.end(), old));
-        self.push(name, StrongDb::FIRST, RESTORE_LIBRARY);
-    }
-
-    pub(super) fn keep_shard_state(&mut self, current: Option<VersionedShardState>) {
-        self.shard_states.push_back((self.end(), current));
-        self.push(&[], StrongDb::FIRST, RESTORE_SHARD_STATE);
-    }
-
-    pub(super) fn record_bindings(&mut self, bindings: OldBindings) {
-        self.old_bindings.push_back((self.end(), bindings));
-        self.push(&[], StrongDb::FIRST, REARRANGE);
-    }
-
     #[inline]
     fn push(&mut self, bytes: &[u8], db: StrongDb, kind: u8) {
         self.steps.extend(bytes);
@@ -229,12 +192,6 @@ impl Undo {
         let bytes = all.split_off(all.len() - u32::from_le_bytes([a, b, c, d]) as usize);
         Some(match kind {
             RESTORE => UndoEntry::Restore(db, bytes),
-            RESTORE_KEPT => {
-                let (_, current) = self.kept.pop_back()?;
-                self.kept_size -= current.bytes().len();
-                UndoEntry::RestoreLarge(db, current)
-            }
-            RESTORE_TREE => UndoEntry::RestoreTree(db, bytes, self.trees.pop_back()?.1),
             EDIT => {
                 let mut fields = Fields::of(&bytes);
                 let (key, version, end) =
@@ -250,12 +207,6 @@ impl Undo {
                 let mut fields = Fields::of(&bytes);
                 UndoEntry::RestoreFollowing(fields.sized()?.to_vec(), fields.rest()?.to_vec())
             }
-            RESTORE_LIBRARY => {
-                let (_, old) = self.libraries.pop_back()?;
-                self.kept_size -= old.0.as_deref().map_or(0, Library::size);
-                UndoEntry::RestoreLibrary(bytes, old)
-            }
-            RESTORE_SHARD_STATE => UndoEntry::RestoreShardState(self.shard_states.pop_back()?.1),
             RESTORE_USER => UndoEntry::RestoreUser(bytes),
             PATCH => UndoEntry::Patch(db, bytes),
             MOVE_BACK => {
@@ -270,34 +221,23 @@ impl Undo {
                 UndoEntry::Rename(key, source, fields.version()?)
             }
             REMOVE => UndoEntry::Remove(db, bytes),
-            _ => UndoEntry::Rearrange(self.old_bindings.pop_back()?.1),
+            _ => {
+                let (_, kept) = self.kept.pop_back()?;
+                self.kept_size -= kept.size();
+                UndoEntry::RestoreKept(db, bytes, kept)
+            }
         })
     }
 
-    /// Removes and returns the oldest kept tree, if its step is before position `until`.
-    #[inline]
-    pub(super) fn forget_tree(&mut self, until: u64) -> Option<Tree> {
-        self.trees.pop_front_if(|(at, _)| *at < until).map(|(_, tree)| tree)
-    }
-
-    /// Drops the steps before position `until`. For each flush among them, `release` is called with the index of the
-    /// flushed database.
-    pub(super) fn forget(&mut self, until: u64, mut release: impl FnMut(usize)) {
+    /// Drops the steps before position `until`, and passes what they have kept to `release`.
+    pub(super) fn forget(&mut self, until: u64, mut release: impl FnMut(Kept)) {
         let count = until.saturating_sub(self.forgotten);
         let was_large = self.steps.capacity() > SHRUNK_SIZE_MIN;
         self.steps.consume_of_peer(count as usize);
         self.forgotten += count;
-        while let Some((_, current)) = self.kept.pop_front_if(|(at, _)| *at < until) {
-            self.kept_size -= current.bytes().len();
-        }
-        while let Some((_, (old, _))) = self.libraries.pop_front_if(|(at, _)| *at < until) {
-            self.kept_size -= old.as_deref().map_or(0, Library::size);
-        }
-        while self.shard_states.pop_front_if(|(at, _)| *at < until).is_some() {}
-        while let Some((_, bindings)) = self.old_bindings.pop_front_if(|(at, _)| *at < until) {
-            if let OldBindings::Flush(_, Binding { slab_key, .. }) = bindings {
-                release(slab_key);
-            }
+        while let Some((_, kept)) = self.kept.pop_front_if(|(at, _)| *at < until) {
+            self.kept_size -= kept.size();
+            release(kept);
         }
         if was_large && self.steps.len() <= self.steps.capacity() / SPARSE_PART {
             self.shrink();
@@ -310,7 +250,6 @@ impl Undo {
     fn shrink(&mut self) {
         self.steps.tail().shrink_to_fit();
         self.kept.shrink_to_fit();
-        self.trees.shrink_to_fit();
     }
 }
 

@@ -64,7 +64,7 @@ impl Engine {
             if own > 1 && (queued - own).is_multiple_of(PREFETCH_MAX) {
                 // Clients without pipelines have one request each, so their keys are loaded together.
                 let batches = self.sessions.queued_batches();
-                turn.tables.prefetch(
+                turn.tables.keys.prefetch(
                     batches.map(|of| (of.requests.context.db, of.requests.likely_key(of.first))),
                 );
             }
@@ -115,7 +115,7 @@ impl Engine {
             let own = self.feeds.subscriptions.own();
             return budget.add(count_subscribers(session, turn, own, lua, &log.limits), 0);
         }
-        if (session.is_routed || turn.tables.shard_state().is_some())
+        if (session.is_routed || turn.tables.metadata.shard_state().is_some())
             && self.sessions.route(
                 client,
                 self.leader.is_some(),

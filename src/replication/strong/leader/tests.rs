@@ -22,7 +22,7 @@ use data::{lua, store::strong::StrongDb, tx::Expired};
 use raft::Term;
 
 fn leader_at(member: &Member) -> Option<Leader> {
-    member.log().raft.leads().map(|term| Leader::new(term, member.tables.slots()))
+    member.log().raft.leads().map(|term| Leader::new(term, member.tables.keys.slots()))
 }
 
 /// Runs a request at a leader, and proposes its changes.

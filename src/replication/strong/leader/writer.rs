@@ -35,9 +35,12 @@ impl Writer<'_, '_> {
     /// afterwards.
     pub fn evict(&mut self, db: StrongDb, key: &[u8]) -> bool {
         let turn = &mut *self.turn;
-        let key = turn.tables.key(key);
-        let is_served =
-            turn.tables.shard_state().is_none_or(|shard_state| shard_state.serves(key.slot.0));
+        let key = turn.tables.keys.key(key);
+        let is_served = turn
+            .tables
+            .metadata
+            .shard_state()
+            .is_none_or(|shard_state| shard_state.serves(key.slot.0));
         let (Some(leader), Some(mode), true) =
             (&mut self.leader, self.log.writing_mode(), is_served)
         else {
@@ -68,7 +71,7 @@ impl Writer<'_, '_> {
         change: impl FnOnce(Option<&ShardState>) -> Option<ShardState>,
     ) {
         if Shard::may_change_shard_state(self.log, self.turn.tables)
-            && let Some(shard_state) = change(self.turn.tables.shard_state())
+            && let Some(shard_state) = change(self.turn.tables.metadata.shard_state())
         {
             self.propose_shard_state(&shard_state);
         }
@@ -82,12 +85,12 @@ impl Writer<'_, '_> {
     ) {
         if Shard::has_committed_shard_state(self.log, self.turn.tables)
             && let Some(shard_state) = review(
-                self.turn.tables.shard_state(),
+                self.turn.tables.metadata.shard_state(),
                 self.shard.certainty(self.log, self.turn.tables),
             )
             && let Some(leader) = &mut self.leader
         {
-            leader.moves.start_over(self.turn.tables.slots());
+            leader.moves.start_over(self.turn.tables.keys.slots());
             self.propose_shard_state(&shard_state);
         }
     }
@@ -99,7 +102,7 @@ impl Writer<'_, '_> {
             return false;
         }
         match Libraries::decode(encoded) {
-            Some(copy) if copy.stamp > self.turn.tables.libraries().stamp => {
+            Some(copy) if copy.stamp > self.turn.tables.metadata.libraries().stamp => {
                 self.log.change_silently(self.turn, |tx| tx.set_libraries(&copy));
                 self.log.propose(self.turn.tables);
             }
@@ -111,13 +114,14 @@ impl Writer<'_, '_> {
 
     fn propose_shard_state(&mut self, shard_state: &ShardState) {
         // The stamp of a joining cluster can't be compared with those of the first shard (S12).
-        let joins = shard_state.me != ShardId::FIRST && self.turn.tables.shard_state().is_none();
-        let has_libraries = self.turn.tables.libraries().stamp != Version::NONE;
+        let joins =
+            shard_state.me != ShardId::FIRST && self.turn.tables.metadata.shard_state().is_none();
+        let has_libraries = self.turn.tables.metadata.libraries().stamp != Version::NONE;
         if joins && has_libraries && !planted(Mutant::KeepsOwnLibraries) {
             tracing::warn!("this cluster becomes a shard, and drops its own libraries");
             self.log.change_silently(self.turn, |tx| tx.set_libraries(&Libraries::default()));
         }
-        if joins && self.turn.tables.following().is_on() {
+        if joins && self.turn.tables.metadata.following().is_on() {
             tracing::warn!("this empty cluster becomes a shard, and stops following its source");
             self.log.change_silently(self.turn, |tx| tx.stop_following());
         }

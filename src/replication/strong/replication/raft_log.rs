@@ -185,12 +185,12 @@ impl RaftLog {
 
     /// Whether the users in the tables are committed, as those of a snapshot that is being loaded are.
     pub fn has_committed_users(&self, tables: &Tables) -> bool {
-        tables.users().changed <= self.committed_version() || !self.is_whole()
+        tables.metadata.users().changed <= self.committed_version() || !self.is_whole()
     }
 
     /// Whether the last change of the libraries in a leader's tables is committed.
     pub fn has_committed_libraries(&self, tables: &Tables) -> bool {
-        tables.libraries().changed() <= self.committed_version()
+        tables.metadata.libraries().changed() <= self.committed_version()
             || planted(Mutant::SendsUncommittedLibraries)
     }
 
@@ -405,7 +405,7 @@ impl RaftLog {
         // records of their keys.
         let (id, shard_state) = self.with_committed(tables, |tables| {
             let id = tables.begin_snapshot();
-            (id, tables.narrow_snapshot(id, slots))
+            (id, tables.old_values.snapshot(id).narrow(slots))
         });
         (self.slices_of(id, tables), shard_state)
     }

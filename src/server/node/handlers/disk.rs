@@ -14,7 +14,7 @@ use base::{
     time::{Instant, Now},
 };
 use cluster::Startup;
-use data::store::strong::Standing;
+use data::store::strong::{Feature, Standing};
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss, Seq};
 use raft::DataLoss;
 use strong::{Engine, Replicator};
@@ -39,7 +39,7 @@ impl Node {
     /// Returns the reason why this node must not run after the losses found in its directory, if there is one. Only its
     /// own log tells a shard which slots it owns (S1).
     pub fn objection_to_losses(&self, report: &log::Report) -> Option<&'static str> {
-        let shard_state = self.tables.shard_state();
+        let shard_state = self.tables.metadata.shard_state();
         let is_shard = shard_state
             .map_or_else(|| report.format.is_some_and(Format::has_shards), ShardState::is_sharded);
         (is_shard && self.members.len() == 1 && report.loss == Loss::More)
@@ -104,7 +104,7 @@ impl Node {
             self.note_lost_end();
         }
         self.resume_strong(now, &found);
-        if self.tables.sharded().is_some() {
+        if self.tables.metadata.sharded().is_some() {
             self.expect_shards();
         } else if lost && found.had_shards && !planted(Mutant::ForgetsShards) {
             self.ensure_shards();
@@ -333,17 +333,17 @@ impl Node {
 
     /// Raises the format of the data directory if needed, before it gets data that earlier releases can't read.
     fn supersede(&mut self) {
-        let tables = &self.tables;
-        let has_pieces = self.strong.raft().has_had_pieces() || tables.has_had_large_values();
-        let has_users = tables.has_had_users() || self.clients.accounts.logged.stamp() > 0;
-        let needs_format_8 = tables.has_had_deadlines()
-            || tables.has_had_libraries()
-            || tables.has_followed()
-            || tables.has_copied_strings()
+        let has = |feature| self.tables.features.has(feature);
+        let has_pieces = self.strong.raft().has_had_pieces() || has(Feature::LargeValues);
+        let has_users = has(Feature::Users) || self.clients.accounts.logged.stamp() > 0;
+        let needs_format_8 = has(Feature::Deadlines)
+            || has(Feature::Libraries)
+            || has(Feature::Following)
+            || has(Feature::CopiedStrings)
             || self.strong.raft().has_stored_lease();
-        let format = Some(match (tables.has_had_shard_state(), tables.has_had_collections()) {
-            (has_shards, _) if tables.has_had_modules() => Format::Modules { has_shards },
-            (has_shards, _) if tables.has_had_staging() => Format::Staging { has_shards },
+        let format = Some(match (has(Feature::ShardState), has(Feature::Collections)) {
+            (has_shards, _) if has(Feature::Modules) => Format::Modules { has_shards },
+            (has_shards, _) if has(Feature::Staging) => Format::Staging { has_shards },
             (has_shards, _) if has_users => Format::Users { has_shards },
             (has_shards, _) if needs_format_8 => Format::FieldExpiryOrLibraries { has_shards },
             (has_shards, _) if has_pieces => Format::Pieces { has_shards },
@@ -489,7 +489,7 @@ impl Node {
         };
         if !self.strong.log().all_are_strong && self.has_keys_of_weaker_levels() {
             Readiness::Never(HAS_WEAKER_KEYS)
-        } else if self.tables.following().standing() == Standing::Copying {
+        } else if self.tables.metadata.following().standing() == Standing::Copying {
             Readiness::Never("this cluster has no complete copy of its source")
         } else if !self.strong.log().has_all_keys() {
             Readiness::NotYet("this node lacks the data of its cluster")

@@ -129,7 +129,11 @@ impl Node {
         let unsent = if self.raft().leads().is_some() { self.links.unsent_size() } else { 0 };
         let windows = self.setup.limits.entries_window * (self.members.len() as u64 - 1);
         let shares = self.capacity.budget.shares(Demand {
-            saved: self.tables.has_snapshots().then(|| self.tables.saved_size() as u64),
+            saved: self
+                .tables
+                .old_values
+                .has_snapshots()
+                .then(|| self.tables.old_values.saved_size() as u64),
             receiving: self.strong.replicator.post.begun_size() as u64,
             // What the links hold beyond the windows of entries are mostly replies to the reads of followers that lag.
             unsent_replies: (unsent as u64).saturating_sub(windows),
@@ -159,7 +163,7 @@ impl Node {
     }
 
     fn ledger(&self) -> Ledger {
-        let (values, tombstones) = self.databases().memory();
+        let (values, tombstones) = self.databases().resident_bytes();
         let outboxes: usize = self.replica.streams().map(|stream| stream.outbox().len()).sum();
         let unwritten = outboxes + self.links.unsent_size() + self.group_commit.gathered();
         let table = &self.clients.table;

@@ -33,7 +33,7 @@ const VERSION_MARGIN: u64 = 1 << 33;
 impl Tx<'_> {
     pub(crate) fn flush(&mut self, db: StrongDb) {
         let asked = self.caller.asked.filter(|_| !planted(Mutant::FlushesUnasked));
-        match asked.zip(self.tables.shard_state()) {
+        match asked.zip(self.tables.metadata.shard_state()) {
             Some((asked, shard_state)) => {
                 self.flush_share(db, asked, &shard_state.served().without(asked))
             }
@@ -50,11 +50,11 @@ impl Tx<'_> {
     /// `asked`, or flushing everything and putting the spared keys back.
     fn flush_share(&mut self, db: StrongDb, asked: &SlotSet, spared: &SlotSet) {
         let tables = self.tables();
-        let count: usize = asked.iter().map(|slot| tables.slot(db, slot).0).sum();
+        let count: usize = asked.iter().map(|slot| tables.keys.slot(db, slot).0).sum();
         let mut kept = Vec::new();
         let is_whole = spared.iter().all(|slot| {
-            let rest = tables.page(db, slot, PageCursor::default(), |record| {
-                tables.unfold(db, record, |change| change.encode(&mut kept));
+            let rest = tables.keys.page_records(db, slot, PageCursor::default(), |record| {
+                tables.keys.unfold(db, record, |change| change.encode(&mut kept));
                 kept.len() <= count * DELETION_SIZE
             });
             rest.is_none()
@@ -71,17 +71,18 @@ impl Tx<'_> {
     }
 
     fn flush_whole(&mut self, db: StrongDb) {
-        let (counts, slots) = (self.tables().counts(db), self.tables.slots());
+        let (counts, slots) = (self.tables().keys.counts(db), self.tables.keys.slots());
         if counts.keys == 0 {
             return;
         }
         // A slot move in progress must be able to tell a flush from other deletions.
-        if counts.bytes > u64::from(slots) * DELETED_PER_SLOT || self.is_sharded {
+        if counts.stored_bytes > u64::from(slots) * DELETED_PER_SLOT || self.is_sharded {
             self.outcome.charge(slots as usize / SLOTS_PER_KEY, 0);
             self.on_change_of_all(db);
             return self.change(None, |_, version| Change::Flush { db, version });
         }
-        let keys: Vec<_> = self.tables.records_of(db).map(|record| record.key.to_vec()).collect();
+        let keys: Vec<_> =
+            self.tables.keys.records_of(db).map(|record| record.key.to_vec()).collect();
         self.outcome.charge(keys.len(), 0);
         let own = std::mem::replace(&mut self.db, db);
         keys.iter().for_each(|key| self.remove(self.key(key)));
@@ -111,7 +112,7 @@ impl Tx<'_> {
 impl Tx<'_> {
     /// Returns the following state. The reply then depends on every change so far (L3).
     pub(crate) fn following(&mut self) -> &Following {
-        self.tables().following()
+        self.tables().metadata.following()
     }
 
     pub(crate) fn start_following(&mut self, source: &str) {
@@ -143,7 +144,7 @@ impl Tx<'_> {
         self.options.mode = Mode::Leader { floor: own }.lifted(more);
         self.set_position(Following::LIFT, &lift.to_le_bytes());
         self.options.mode = Mode::Leader { floor };
-        if let Some(shard_state) = self.tables.shard_state().cloned() {
+        if let Some(shard_state) = self.tables.metadata.shard_state().cloned() {
             self.set_shard_state(&shard_state);
         }
     }
@@ -162,7 +163,7 @@ impl Tx<'_> {
 
     pub(in crate::tx) fn discard_staged(&mut self) {
         for db in StrongDb::all().map(StrongDb::staging) {
-            if self.tables.counts(db).keys > 0 {
+            if self.tables.keys.counts(db).keys > 0 {
                 self.change(None, |_, version| Change::Flush { db, version });
             }
         }
@@ -171,15 +172,15 @@ impl Tx<'_> {
     /// Deletes the keys of a slot that have not been written after `mark`.
     pub(in crate::tx) fn sweep(&mut self, slot: u32, mark: Version) {
         let mut keys = Vec::new();
-        self.tables.page(self.db, slot, PageCursor::default(), |record| {
-            if record.version <= mark {
-                keys.push(record.key.to_vec());
+        self.tables.keys.page(self.db, slot, PageCursor::default(), |header| {
+            if header.version() <= mark {
+                keys.push(header.key().to_vec());
             }
             true
         });
-        self.outcome.charge(self.tables.slot(self.db, slot).0, 0);
+        self.outcome.charge(self.tables.keys.slot(self.db, slot).0, 0);
         for key in &keys {
-            let key = self.tables.key(key);
+            let key = self.tables.keys.key(key);
             self.remove(key);
             self.notify((Events::GENERIC, "del"), key);
         }
@@ -193,8 +194,8 @@ impl Tx<'_> {
         if self.options.mode.is_keyless() {
             self.stop();
         }
-        self.outcome.see(self.tables.libraries().changed());
-        self.tables.libraries()
+        self.outcome.see(self.tables.metadata.libraries().changed());
+        self.tables.metadata.libraries()
     }
 
     /// Stores a library, in place of the one of the same name. The caller must have checked the size limits, and that
@@ -216,14 +217,15 @@ impl Tx<'_> {
         for library in wanted.iter().filter(|library| current.get(&library.name) != Some(library)) {
             self.change_library(stamp, &library.name, &library.encode());
         }
-        if self.tables.libraries().stamp != wanted.stamp {
+        if self.tables.metadata.libraries().stamp != wanted.stamp {
             self.change_library(stamp, &[], &[]);
         }
     }
 
     /// Logs a [`Change::Library`]. Without a `stamp`, it raises the current one.
     fn change_library(&mut self, stamp: Option<Version>, name: &[u8], bytes: &[u8]) {
-        let next = Version::from_bits(self.tables.libraries().stamp.to_bits().saturating_add(1));
+        let next =
+            Version::from_bits(self.tables.metadata.libraries().stamp.to_bits().saturating_add(1));
         self.outcome.charge(0, bytes.len());
         self.change(None, |_, version| {
             let stamp = stamp.unwrap_or_else(|| next.max(version));
@@ -294,7 +296,7 @@ impl Tx<'_> {
 
     /// Drops all indexes. The other shards copy that from the first (S12).
     pub(crate) fn drop_indexes(&mut self) {
-        if self.tables.shard_state().is_none_or(|own| own.me == ShardId::FIRST) {
+        if self.tables.metadata.shard_state().is_none_or(|own| own.me == ShardId::FIRST) {
             let all = Vec::from_iter(self.libraries().indexes().cloned());
             all.iter().for_each(|library| self.delete_library(&library.name));
         }
@@ -305,13 +307,13 @@ impl Tx<'_> {
 impl Tx<'_> {
     /// Makes the replies wait for the commit of the users that this shard goes by (L3).
     pub(crate) fn see_users(&mut self) {
-        let shard_state = self.tables.logged_shard_state().map(|(version, _)| *version);
-        self.outcome.see(self.tables.users().changed.max(shard_state.unwrap_or_default()));
+        let shard_state = self.tables.metadata.logged_shard_state().map(|(version, _)| *version);
+        self.outcome.see(self.tables.metadata.users().changed.max(shard_state.unwrap_or_default()));
     }
 
     #[must_use]
     pub fn users(&self) -> &Arc<Catalog> {
-        &self.tables.users().catalog
+        &self.tables.metadata.users().catalog
     }
 
     /// Sets the rules of some users or deletes them, and returns the new stamp. `requested` says when and at which node

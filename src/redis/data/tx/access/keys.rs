@@ -10,7 +10,7 @@ use crate::{
     store::{
         Key,
         sequence::Steps,
-        strong::{Change, Found, Kind, Prefetched, deadline_of},
+        strong::{Change, Found, KeyHeader, Kind, Prefetched},
     },
     tx::removal::Removal,
 };
@@ -41,23 +41,34 @@ impl Tx<'_> {
             Some(key) => key,
             // The replica of database 1 or 2 hashes the key itself, and the tables are empty then.
             None if self.records.is_some() => Key::unhashed(bytes),
-            None => self.tables.key(bytes),
+            None => self.tables.keys.key(bytes),
         }
     }
 
-    /// Looks up a key of any type. Returns its type (`None` for a string) and the rest of its record, in which the
-    /// value of a collection is empty.
+    /// Looks up a key of any type.
     #[inline(always)]
-    pub fn meet(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
-        let found = self.find(key)?;
-        self.any(found)
+    pub fn meet(&mut self, key: Key<'_>) -> Option<KeyHeader<'_>> {
+        self.find(key).map(|found| self.tables.keys.header(self.db, found))
     }
 
     /// Like `meet`, but counts a keyspace hit or miss. For the commands for which Redis does.
     #[inline(always)]
-    pub(crate) fn read_any(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
-        let found = self.look_up(key)?;
-        self.any(found)
+    pub(crate) fn read_any(&mut self, key: Key<'_>) -> Option<KeyHeader<'_>> {
+        self.look_up(key).map(|found| self.tables.keys.header(self.db, found))
+    }
+
+    /// Like `meet`, or `read_any` if `is_read` is true, but returns the type and the value, which for a collection is
+    /// empty.
+    #[inline(always)]
+    pub(crate) fn get_any(
+        &mut self,
+        key: Key<'_>,
+        is_read: bool,
+    ) -> Option<(Option<Kind>, Held<'_>)> {
+        let found = if is_read { self.look_up(key) } else { self.find(key) }?;
+        let record = self.tables.keys.record(self.db, found);
+        let value = if record.is_collection { Some(&[][..]) } else { record.value };
+        Some((Kind::of(&record), Held::of(&Record { value, ..record }, 0)?))
     }
 
     /// Whether a key exists. Counts a keyspace hit or miss.
@@ -119,7 +130,7 @@ impl Tx<'_> {
         key: Key<'_>,
         show: impl FnOnce(Option<&[u8]>),
     ) -> Result<(), CommandError<'static>> {
-        let usual = self.tables.record_of(self.db, key).filter(|record| {
+        let usual = self.tables.keys.record_of(self.db, key).filter(|record| {
             !self.is_restricted
                 && record.expires_at_ms.is_none_or(|end| end > self.due_ms)
                 && record.encoded_size() < SHARED_SIZE_MIN
@@ -154,7 +165,7 @@ impl Tx<'_> {
         key: Key<'_>,
         show: impl FnOnce(Option<&[u8]>),
     ) -> Result<(), CommandError<'static>> {
-        self.reply_at(self.tables.find(self.db, key), show)
+        self.reply_at(self.tables.keys.find(self.db, key), show)
     }
 
     fn reply_at(
@@ -166,7 +177,7 @@ impl Tx<'_> {
             self.string(found, true)?.is_some_and(|held| held.value.len() >= SHARED_SIZE_MIN);
         let is_shared = is_large && self.caller.may_share && self.request.nesting.is_none();
         self.request.shared =
-            found.filter(|_| is_shared).and_then(|it| self.tables.share(self.db, it));
+            found.filter(|_| is_shared).and_then(|it| self.tables.keys.share(self.db, it));
         if self.request.shared.is_none() {
             show(self.string(found, false)?.map(|held| held.value));
         }
@@ -182,15 +193,15 @@ impl Tx<'_> {
     ) -> Result<i64, CommandError<'static>> {
         let Some(found) = self.look_up(key) else { return Ok(0) };
         let Record { version, value: Some(value), is_collection: false, .. } =
-            self.tables.record(self.db, found)
+            self.tables.keys.record(self.db, found)
         else {
             return Err(WRONG_TYPE);
         };
-        if let Some(count) = self.tables.cached_count(key, version) {
+        if let Some(count) = self.tables.estimates.get(key, version) {
             return Ok(count);
         }
         let count = estimate(value)?;
-        self.tables.cache_count(key, version, count);
+        self.tables.estimates.insert(key, version, count);
         Ok(count)
     }
 
@@ -201,21 +212,14 @@ impl Tx<'_> {
         keys: impl Iterator<Item = &'k [u8]>,
         hashed: &mut Prefetched<'k>,
     ) {
-        self.tables.prefetch_in(self.db, keys, hashed);
-    }
-
-    #[inline(always)]
-    fn any(&self, found: Found) -> Option<(Option<Kind>, Held<'_>)> {
-        let record = self.tables.record(self.db, found);
-        let value = if record.is_collection { Some(&[][..]) } else { record.value };
-        Some((Kind::of(&record), Held::of(&Record { value, ..record }, 0)?))
+        self.tables.keys.prefetch_in(self.db, keys, hashed);
     }
 
     /// Returns the string at `found`. If `is_whole` is true, the command processes the whole value, which counts as
     /// work.
     #[inline(always)]
     fn string(&mut self, found: Option<Found>, is_whole: bool) -> Looked<'_> {
-        let Some(record) = found.map(|found| self.tables.record(self.db, found)) else {
+        let Some(record) = found.map(|found| self.tables.keys.record(self.db, found)) else {
             return Ok(None);
         };
         self.outcome.work.bytes += record.value.filter(|_| is_whole).map_or(0, <[u8]>::len);
@@ -249,15 +253,15 @@ impl Tx<'_> {
     fn place(&mut self, key: Key<'_>) -> Place {
         self.outcome.work.keys += 1;
         self.check_readable(key);
-        let Some((found, record)) = self.tables.find_record(self.db, key) else {
+        let Some((found, header)) = self.tables.keys.find_header(self.db, key) else {
             self.outcome.see(self.tables.last_change(self.db, key, None));
             return Place { found: None, is_over: false };
         };
-        self.outcome.see(self.tables.last_change(self.db, key, Some(record.version)));
-        if record.expires_at_ms.is_some_and(|end| end <= self.due_ms) {
+        self.outcome.see(self.tables.last_change(self.db, key, Some(header.version())));
+        if header.expires_at_ms().is_some_and(|end| end <= self.due_ms) {
             return self.expire(key);
         }
-        if deadline_of(&record).is_some_and(|deadline| deadline <= self.due_ms) {
+        if header.deadline().is_some_and(|deadline| deadline <= self.due_ms) {
             return self.expire_fields(key, found);
         }
         Place { found: Some(found), is_over: false }
@@ -272,13 +276,13 @@ impl Tx<'_> {
             self.expiries.extend(self.options.events.is_on().then_some(self.outcome.saw));
             self.notify((Events::EXPIRED, "expired"), key);
         }
-        Place { found: self.tables.find(self.db, key), is_over: true }
+        Place { found: self.tables.keys.find(self.db, key), is_over: true }
     }
 
     /// Whether keys and fields whose time has passed count as absent, but stay. While the shard follows a source, only
     /// that source deletes them.
     pub(super) fn only_hides(&self) -> bool {
-        self.options.mode == Mode::Copy || self.tables.following().is_on()
+        self.options.mode == Mode::Copy || self.tables.metadata.following().is_on()
     }
 }
 
@@ -295,7 +299,7 @@ impl Tx<'_> {
 
     #[inline(always)]
     pub fn put(&mut self, key: Key<'_>, value: &[u8], expires_at_ms: Option<u64>) {
-        let place = Place { found: self.tables.find(self.db, key), is_over: false };
+        let place = Place { found: self.tables.keys.find(self.db, key), is_over: false };
         self.put_at((key, place), value, expires_at_ms);
     }
 
@@ -340,7 +344,7 @@ impl Tx<'_> {
             return self.records().test(key.bytes, Action::Delete);
         }
         let Some(found) = self.find(key) else { return false };
-        if self.tables.record(self.db, found).is_collection {
+        if self.tables.keys.record(self.db, found).is_collection {
             self.note_loss_if_large(found);
         }
         self.remove(key);
@@ -359,7 +363,7 @@ impl Tx<'_> {
 
     /// Sets or clears the expiry time of a key, which must exist.
     pub(crate) fn set_expiry(&mut self, key: Key<'_>, at_ms: Option<u64>) {
-        match self.tables.edited(self.db, key) {
+        match self.tables.keys.edited(self.db, key) {
             Some(held) => self.edit_at((key, held), at_ms, Steps::default()),
             None if !self.may_move(key) => {}
             None => self.change(Some(key), |db, version| Change::Expire {
@@ -377,7 +381,7 @@ impl Tx<'_> {
         if self.tables.memory() as usize <= self.meter.size_left() {
             return true;
         }
-        let value = self.tables.record_of(self.db, key).and_then(|record| record.value);
+        let value = self.tables.keys.record_of(self.db, key).and_then(|record| record.value);
         self.meter.check_size(value.map_or(0, <[u8]>::len)).is_ok()
     }
 

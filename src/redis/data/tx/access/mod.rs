@@ -98,12 +98,15 @@ impl<'a> Tx<'a> {
     ) -> Self {
         options.mode = options.mode.lifted(options::lift_of(tables));
         options.waiters = options.waiters.filter(|waiters| !waiters.is_empty());
-        let is_sharded = tables.sharded().is_some();
+        let is_sharded = tables.metadata.sharded().is_some();
         // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
-        let saw = tables.logged_shard_state().map_or(Version::NONE, |(version, _)| *version);
+        let saw =
+            tables.metadata.logged_shard_state().map_or(Version::NONE, |(version, _)| *version);
         Self {
             is_sharded,
-            is_guarded: is_sharded || options.shortage.is_some() || tables.following().is_on(),
+            is_guarded: is_sharded
+                || options.shortage.is_some()
+                || tables.metadata.following().is_on(),
             is_restricted: options.mode.is_keyless() || options.in_flight.is_some(),
             db: StrongDb::FIRST,
             due_ms: options.wall_ms,

@@ -159,7 +159,7 @@ impl Mode {
 /// of a shard state includes that of the following state.
 #[inline]
 pub(super) fn lift_of(tables: &Tables) -> u64 {
-    tables.shard_state().map_or_else(|| tables.following().lift(), |own| own.lift)
+    tables.metadata.shard_state().map_or_else(|| tables.metadata.following().lift(), |own| own.lift)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     command::Spec,
-    store::strong::Tables,
+    store::strong::{Feature, Tables},
     tx::{Listing, Options, Replies, Requests, Stop, Tx},
 };
 use base::{
@@ -96,7 +96,10 @@ fn a_large_string_is_not_logged_again_when_it_is_renamed_or_copied() {
         assert!(follower.apply_all(&changes, |_, _| {}));
         assert_eq!(follower.digest(), host.tables.digest());
     }
-    assert_eq!((follower.has_copied_strings(), follower.keys_and_bytes().0), (true, 1));
+    assert_eq!(
+        (follower.features.has(Feature::CopiedStrings), follower.keys.totals().keys),
+        (true, 1)
+    );
 }
 
 #[test]
@@ -238,7 +241,7 @@ fn the_flush_of_a_few_keys_keeps_no_tables_for_undo() {
     let ran = host.lead(&multi(&["SET a 1", "FLUSHDB", "DBSIZE"].repeat(20)));
     assert!(ran.text().ends_with("+OK +OK :0"));
     host.tables.forget_undo(host.tables.savepoint());
-    assert!(!host.tables.has_garbage());
+    assert!(host.tables.old_values.garbage.is_empty());
 }
 
 #[test]

@@ -152,10 +152,11 @@ fn a_snapshot_beside_requests_is_the_tables_at_its_beginning() {
         run_some(100, &mut host, &mut drawing);
         let (expected, snapshot) = (contents(&host.tables), host.tables.begin_snapshot());
         let mut shown = BTreeSet::new();
-        while !host
-            .tables
-            .list_snapshot(snapshot, 100, |db, record| shown.extend([row(db, record)]))
-        {
+        while !host.tables.read_snapshot(snapshot, 100, |change| {
+            if let Change::Put { db, record } = change {
+                shown.insert(row(db, record));
+            }
+        }) {
             let before = host.tables.savepoint();
             run_some(4, &mut host, &mut drawing);
             if drawing.chance(30) {
@@ -179,8 +180,8 @@ fn pages_miss_no_key_whose_deletion_was_undone() {
         let (mut cursor, mut seen) = (PageCursor::default(), BTreeSet::new());
         for round in 0.. {
             let mut left = 2;
-            let rest = host.tables.page(StrongDb::FIRST, 0, cursor, |record| {
-                seen.insert(record.key.to_vec());
+            let rest = host.tables.keys.page(StrongDb::FIRST, 0, cursor, |header| {
+                seen.insert(header.key().to_vec());
                 left -= 1;
                 left > 0
             });
@@ -210,7 +211,7 @@ fn damaged(bytes: &[u8], rng: &mut Rng) -> Vec<u8> {
 fn damaged_changes_are_refused_or_applied() {
     let ((mut host, mut drawing), mut outcomes) = (start(1), [0; 2]);
     let mut tables = Tables::new(4, 0);
-    tables.keep_undo(true);
+    tables.old_values.keeps_undo = true;
     for ran in run_some(3000, &mut host, &mut drawing).iter().filter(|ran| !ran.changes.is_empty())
     {
         let (savepoint, digest) = (tables.savepoint(), tables.digest());
