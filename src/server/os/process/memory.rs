@@ -47,8 +47,12 @@ impl Purger {
     }
 }
 
-/// Makes mimalloc return the free pages of all threads now. It does that before it lets an allocation fail, and a
-/// direct call of `mi_collect` would need unsafe code.
+/// Makes mimalloc return the free pages of all threads now, as it does before it lets an allocation fail.
+///
+/// mimalloc does not document this, so its version is pinned, and the test
+/// `freed_memory_returns_to_the_system_before_the_allocator_would_return_it` fails if it changes. Version 3.7 of the
+/// crate has a safe `collect`. But by default it returns a large block in the thread that frees it, which is the event
+/// loop, and where the system has transparent huge pages it returns only whole ranges of 2 MiB.
 pub(crate) fn purge() {
     let mut block = Vec::<u8>::new();
     drop(block.try_reserve_exact(IMPOSSIBLE_SIZE));
