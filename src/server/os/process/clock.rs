@@ -52,6 +52,9 @@ fn nanos_of(clock: ClockId) -> u64 {
 /// Reads the system's clock about once a millisecond, and in between the processor's time stamp counter, which takes a
 /// fraction of the instructions. So a counter that jumps or changes its rate, as it may when a virtual machine is
 /// moved, can neither stop a script early nor let it run on.
+///
+/// The crate `quanta` does not give that guarantee: it never reads the system's clock again after its calibration, and
+/// uses the counter even where Linux has found it unstable.
 #[cfg(target_arch = "x86_64")]
 mod counter {
     use std::{
