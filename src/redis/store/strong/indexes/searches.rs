@@ -6,7 +6,7 @@
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, VecDeque},
-    fmt, io,
+    fmt,
     rc::{Rc, Weak},
 };
 
@@ -256,7 +256,7 @@ impl Searches {
         if search.view.size.get() > slice.size_left {
             meter.exceed(meter.too_large());
         }
-        let Ok(mut running) = self.take_coroutine(&mut search) else {
+        let Some(mut running) = self.take_coroutine(&mut search) else {
             return self.end(search, Err(meter.too_large()));
         };
         let (mut document, mut steps) = (None, meter.steps());
@@ -280,14 +280,14 @@ impl Searches {
         }
     }
 
-    /// Fails if there is no memory for a stack.
-    fn take_coroutine(&mut self, search: &mut Search) -> io::Result<Running> {
+    /// Returns `None` if there is no memory for a stack.
+    fn take_coroutine(&mut self, search: &mut Search) -> Option<Running> {
         let Some(body) = search.body.take() else {
-            return Ok(search.running.take().expect("it has started"));
+            return Some(search.running.take().expect("it has started"));
         };
-        let stack = self.spare_stack.take().map_or_else(|| DefaultStack::new(STACK_SIZE), Ok)?;
+        let stack = self.spare_stack.take().or_else(|| DefaultStack::new(STACK_SIZE).ok())?;
         let (index, meter) = (Rc::clone(&search.view.index), Rc::clone(&search.meter));
-        Ok(Coroutine::with_stack(stack, move |yielder, _| {
+        Some(Coroutine::with_stack(stack, move |yielder, _| {
             body(&Host { index: &index, meter: &meter, yielder })
         }))
     }
