@@ -3,20 +3,115 @@
 
 use std::collections::BTreeMap;
 
-/// Types whose methods are in more than three files, with the number of those files.
-pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
-    ("sim/explore: World", 4),
-    ("sim/harness: Cluster", 4),
-    ("sim/src: Case", 9),
-    ("sim/src: Config", 4),
-    ("sim/src: Schedule", 5),
-    ("sim/src: World", 25),
-    ("src/redis/data: Requests", 4),
-    ("src/redis/data: Tx", 6),
-    ("src/server/node: Node", 15),
-    ("src/server/node: Shards", 6),
-    ("src/replication/raft: Raft", 5),
-    ("src/redis/store: Store", 4),
+/// The size of each offence that a check has found.
+pub(super) type Found = BTreeMap<String, usize>;
+
+/// Types with too many methods, with their number.
+pub(super) const MANY_METHODS: &[(&str, usize)] = &[
+    ("sim/harness/cluster: Cluster", 80),
+    ("sim/src/case: Case", 64),
+    ("sim/src/event_sim: World", 343),
+    ("src/redis/data/tx/access: Tx", 175),
+    ("src/redis/data/tx/requests: Requests", 53),
+    ("src/redis/store/strong/tables: Tables", 131),
+    ("src/replication/cluster/cluster: Cluster", 108),
+    ("src/replication/leaderless/quorum: Quorum", 61),
+    ("src/replication/leaderless/replica: Replica", 89),
+    ("src/replication/raft/raft: Raft", 111),
+    ("src/replication/strong/engine/state: Engine", 218),
+    ("src/server/node/connections/connection/replies: Replies", 51),
+    ("src/server/node/connections/connection: Connection", 126),
+    ("src/server/node/connections: Connections", 63),
+    ("src/server/node/node: Node", 374),
+    ("src/server/node/shards/state: Shards", 83),
+    ("src/server/os/network/sockets: Sockets", 53),
+];
+
+/// Types with too many fields, with their number.
+pub(super) const MANY_FIELDS: &[(&str, usize)] = &[
+    ("sim/src/case/bounds: LimitsShape", 39),
+    ("sim/src/case/config: Config", 30),
+    ("sim/src/event_sim/disk: Drive", 34),
+    ("sim/src/event_sim/host: Host", 44),
+    ("sim/src/event_sim: World", 54),
+    ("sim/src/main: Flags", 32),
+    ("src/base/limits: Limits", 39),
+    ("src/redis/data/tx/access: Tx", 54),
+    ("src/redis/store/strong/tables: Tables", 31),
+    ("src/replication/strong/client/session: Session", 26),
+    ("src/replication/strong/engine/state: Engine", 29),
+    ("src/server/node/connections/connection: Connection", 27),
+    ("src/server/node/node: Node", 33),
+    ("src/server/node/shards/state: Shards", 32),
+    ("src/server/os/reactor: Reactor", 27),
+    ("src/server/replies/page: Page", 26),
+];
+
+/// Planted bugs that take more than one line, with the number of their parts: the places that name the bug, and the
+/// pieces of code that exist only for it.
+pub(super) const LARGE_BUGS: &[(&str, usize)] = &[
+    ("AbsenceUncommitted", 2),
+    ("AnnouncementOutlivesTerm", 3),
+    ("AnswersInquiryEarly", 2),
+    ("AppliesPiece", 3),
+    ("ArchiveOverstatesTime", 2),
+    ("BackupOfOne", 2),
+    ("BusyRenewsLease", 2),
+    ("CountsOwnMemory", 2),
+    ("DeliversByChannel", 2),
+    ("DeliversUncommitted", 2),
+    ("DropsLastMessages", 3),
+    ("DumpLacksKeys", 2),
+    ("FeedsUncommitted", 2),
+    ("FinishesUncommitted", 2),
+    ("FlushesMoving", 2),
+    ("FollowsDivergedLeader", 2),
+    ("FollowsLateAclFile", 2),
+    ("FollowsMovedKeys", 2),
+    ("FoundsDespiteSilence", 2),
+    ("GrantOutlastsLease", 2),
+    ("HalfARequest", 2),
+    ("HidesProblems", 2),
+    ("HostsWhenFull", 2),
+    ("IgnoresCatchUp", 2),
+    ("IndexIgnoresLimit", 2),
+    ("IndexSurvivesSnapshot", 2),
+    ("InvalidatesEarly", 4),
+    ("JoinsWithoutMember", 2),
+    ("KeepsLeftovers", 3),
+    ("KeepsOldLogins", 2),
+    ("KeepsOversizedWrite", 2),
+    ("LagPassesForCurrent", 3),
+    ("LeaderUnconfirmed", 2),
+    ("LeadsWhenFull", 2),
+    ("LeaseFromAnswer", 2),
+    ("ListensFromNow", 3),
+    ("LongTurnIsSignOfLife", 3),
+    ("NamesFirstMember", 2),
+    ("OverlapsRounds", 2),
+    ("OverlooksFlushInFlight", 2),
+    ("PassesRefused", 4),
+    ("PromiseEndsWithLink", 2),
+    ("QuorumReadOne", 2),
+    ("ReadIndexIgnoresRestart", 2),
+    ("ReadIndexOutlivesTerm", 2),
+    ("RecoversFromFew", 2),
+    ("RecoversFromNewest", 2),
+    ("RecoversOpenEntries", 2),
+    ("RelaysUnconfirmed", 2),
+    ("RepeatsStandbyEpoch", 2),
+    ("ResumesAfterGap", 2),
+    ("RetriesSuspect", 2),
+    ("RetriesUncommitted", 2),
+    ("SaysOwnedEarly", 2),
+    ("ServesReleased", 2),
+    ("StreamsUncommitted", 2),
+    ("SubscribesAgain", 2),
+    ("SwitchesWithoutAll", 2),
+    ("UndoSkipsIndexes", 2),
+    ("UploadsAcrossGap", 2),
+    ("UsersNotReread", 3),
+    ("UsersOutsideLog", 2),
 ];
 
 /// Crates whose top-level modules import each other, with the number of modules in such cycles.
@@ -28,7 +123,7 @@ pub(super) const FILE_CYCLES: &[(&str, usize)] = &[
     ("sim/harness/cluster", 2),
     ("sim/src/case", 4),
     ("sim/src/dialect", 4),
-    ("sim/src/event_sim", 14),
+    ("sim/src/event_sim", 13),
     ("sim/src/oracle", 6),
     ("sim/src/page", 3),
     ("src/redis/data/lua", 10),
@@ -37,29 +132,27 @@ pub(super) const FILE_CYCLES: &[(&str, usize)] = &[
 
 /// Panics unless `allowed` lists exactly the `found` offences. `advice` says how to remove one.
 #[track_caller]
-pub(super) fn check(found: &BTreeMap<String, usize>, allowed: &[(&str, usize)], advice: &str) {
-    let complaints = complaints(found, allowed);
-    assert!(
-        complaints.is_empty(),
-        "\n{}\n{advice}\nAll offences: {found:?}",
-        complaints.join("\n")
-    );
+pub(super) fn check(found: &Found, allowed: &[(&str, usize)], advice: &str) {
+    let complaints = complaints(found, allowed).join("\n");
+    assert!(complaints.is_empty(), "\n{complaints}\n{advice}\nThe exceptions are in {}.", file!());
 }
 
-fn complaints(found: &BTreeMap<String, usize>, allowed: &[(&str, usize)]) -> Vec<String> {
+/// Each complaint begins with the line that describes the offence as it is now.
+fn complaints(found: &Found, allowed: &[(&str, usize)]) -> Vec<String> {
     let mut complaints = Vec::new();
     for (name, size) in found {
-        let limit =
-            allowed.iter().find(|(listed, _)| listed == name).map_or(0, |(_, limit)| *limit);
-        if *size > limit {
-            complaints.push(format!("{name}: {size}, but the exception is for {limit}"));
-        }
+        let remark = match allowed.iter().find(|(listed, _)| listed == name) {
+            None => "has no exception".to_owned(),
+            Some((_, limit)) if size > limit => format!("exceeds its exception of {limit}"),
+            Some((_, limit)) if size < limit => {
+                format!("has shrunk from {limit}: correct the list")
+            }
+            Some(_) => continue,
+        };
+        complaints.push(format!("    ({name:?}, {size}), // {remark}"));
     }
-    for (name, limit) in allowed {
-        let size = found.get(*name).copied().unwrap_or(0);
-        if size < *limit {
-            complaints.push(format!("{name}: only {size} now; correct the list in {}", file!()));
-        }
+    for (name, _) in allowed.iter().filter(|(name, _)| !found.contains_key(*name)) {
+        complaints.push(format!("    // {name:?} needs no exception: remove it from the list"));
     }
     complaints
 }
@@ -67,10 +160,13 @@ fn complaints(found: &BTreeMap<String, usize>, allowed: &[(&str, usize)]) -> Vec
 #[test]
 fn an_exception_covers_only_its_own_offence() {
     let found = BTreeMap::from([("a".to_owned(), 4)]);
-    let counts = |allowed| complaints(&found, allowed).len();
-    assert_eq!(counts(&[("a", 4)]), 0);
-    assert_eq!(counts(&[]), 1, "new");
-    assert_eq!(counts(&[("a", 3)]), 1, "grown");
-    assert_eq!(counts(&[("a", 5)]), 1, "shrunk");
-    assert_eq!(counts(&[("a", 4), ("b", 4)]), 1, "gone");
+    let with = |allowed| complaints(&found, allowed).concat().trim().to_owned();
+    assert_eq!(with(&[("a", 4)]), "");
+    assert_eq!(with(&[]), r#"("a", 4), // has no exception"#);
+    assert_eq!(with(&[("a", 3)]), r#"("a", 4), // exceeds its exception of 3"#);
+    assert_eq!(with(&[("a", 5)]), r#"("a", 4), // has shrunk from 5: correct the list"#);
+    assert_eq!(
+        with(&[("a", 4), ("b", 4)]),
+        r#"// "b" needs no exception: remove it from the list"#
+    );
 }

@@ -86,6 +86,8 @@ fn each_kind_of_cycle_between_files_is_found() {
     let child = ("a/b.rs", "use super::A;");
     assert_eq!(sizes(&[("a/mod.rs", "use b::B;"), child]), [2], "a parent and its child");
     assert_eq!(sizes(&[("a/mod.rs", "pub use b::B;"), child]), [0; 0], "a re-export");
+    let namesake = ("a/mod.rs", "use other::{\n    b::B,\n};");
+    assert_eq!(sizes(&[namesake, child]), [0; 0], "another module with the child's name");
     let root = ("lib.rs", "pub use crate::{\n    a::A,\n    b::B,\n};");
     let (a, b) = (("a.rs", "use crate::B;"), ("b.rs", "use crate::A;"));
     assert_eq!(sizes(&[root, a, b]), [2], "through re-exports");

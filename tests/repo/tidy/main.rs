@@ -1,10 +1,13 @@
-//! The repository checks itself: the length of functions, words, import cycles, scattered types, and which code may
-//! use the operating system. The compiler keeps the crates apart.
+//! The repository checks itself: the length of functions, words, import cycles, the size of types and of planted bugs,
+//! and which code may use the operating system. The compiler keeps the crates apart.
 
 mod exceptions;
 mod imports;
-mod methods;
 mod modules;
+mod planted;
+mod product;
+mod system;
+mod types;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,39 +15,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+
+/// The path of a file from the root of the repository, and its text.
+type Source = (PathBuf, String);
+
 /// Maximum number of lines in a function.
 const FUNCTION_LINES_MAX: usize = 70;
-/// Maximum number of planted bugs in the kill table. Each should test something that no other one does.
-const PLANTED_MAX: usize = 45;
-
-/// The folders of `src` that may use the operating system.
-const WITH_IO: [&str; 5] = ["cli", "main.rs", "server/os", "server/s3", "tools"];
-
-/// The modules that work on a `Read` or `Write` that is handed in.
-const STREAMS: [&str; 2] = ["log/backup.rs", "/rdb"];
-
-/// What the other folders may not use, and what to use instead.
-const AMBIENT: &[(&str, &str)] = &[
-    ("std::fs", "bytes handed in by the driver"),
-    ("std::thread", "the one thread of the driver"),
-    ("std::env", "a field of the config"),
-    ("std::process", "an action for the driver"),
-    ("std::io", "bytes handed in and out"),
-    ("std::time", "base::time, handed in"),
-    ("std::collections::HashMap", "a BTreeMap, or hashbrown's HashTable with an explicit seed"),
-    ("std::collections::HashSet", "a BTreeSet"),
-    ("RandomState", "an explicit seed"),
-    ("TcpStream", "a LinkId"),
-    ("mio::", "node::turn::Transport"),
-    ("SysRng", "a seed in the config"),
-    ("SystemTime", "base::time::Now"),
-    ("println!", "tracing"),
-    ("eprintln!", "tracing"),
-];
-
-/// The folder for what differs between operating systems, and the words that may occur only there.
-const SYSTEM: &str = "src/server/os/system";
-const SYSTEM_WORDS: [&str; 5] = ["target_os", "target_vendor", "cfg(unix)", "\"/proc/", "\"/sys/"];
 
 /// What is banned everywhere, and what to do instead.
 const BANNED: &[(&str, &str)] = &[
@@ -94,7 +71,7 @@ fn files(under: &[&str]) -> Vec<PathBuf> {
     found
 }
 
-fn sources(under: &[&str]) -> Vec<(PathBuf, String)> {
+fn sources(under: &[&str]) -> Vec<Source> {
     let mut found = files(under);
     found.retain(|path| path.extension().is_some_and(|extension| extension == "rs"));
     let read = |path: PathBuf| {
@@ -105,13 +82,8 @@ fn sources(under: &[&str]) -> Vec<(PathBuf, String)> {
     found.into_iter().map(read).collect()
 }
 
-fn all_sources() -> Vec<(PathBuf, String)> {
+fn all_sources() -> Vec<Source> {
     sources(&["src", "sim", "tests", "fuzz"])
-}
-
-/// The part of a file before its unit tests.
-fn without_tests(text: &str) -> &str {
-    text.split("\n#[cfg(test)]\n").next().unwrap_or(text)
 }
 
 fn report(complaints: &[String]) {
@@ -122,39 +94,38 @@ fn report(complaints: &[String]) {
 fn functions_are_short() {
     let mut complaints = Vec::new();
     for (path, text) in all_sources() {
-        for (line, length) in long_functions(&text) {
+        for (line, length) in long_functions(text.parse().expect("Rust")) {
             complaints.push(format!("{}:{line}: function of {length} lines", path.display()));
         }
     }
     report(&complaints);
 }
 
-/// Returns the first line and the length of each function over the limit.
-/// Relies on rustfmt: a function
-/// ends at the closing brace with its own indentation.
-fn long_functions(text: &str) -> Vec<(usize, usize)> {
-    let mut open: Option<(usize, usize)> = None;
-    let mut long = Vec::new();
-    for (index, line) in text.lines().enumerate() {
-        let indent = line.len() - line.trim_start().len();
-        match open {
-            Some((at, start)) => {
-                if line.trim_end() == format!("{}}}", " ".repeat(at)) {
-                    let length = index - start + 1;
+/// Returns the first line and the length of each function over the limit. Functions in macros count too.
+fn long_functions(tokens: TokenStream) -> Vec<(usize, usize)> {
+    let (mut long, mut start) = (Vec::new(), None);
+    let mut tokens = tokens.into_iter().peekable();
+    while let Some(token) = tokens.next() {
+        match token {
+            // Without a name, `fn` begins the type of a pointer.
+            TokenTree::Ident(word)
+                if word == "fn" && !matches!(tokens.peek(), Some(TokenTree::Group(_))) =>
+            {
+                start = Some(word.span().start().line);
+            }
+            TokenTree::Punct(mark) if mark.as_char() == ';' => start = None,
+            TokenTree::Group(group) => {
+                if group.delimiter() == Delimiter::Brace
+                    && let Some(first) = start.take()
+                {
+                    let length = group.span().end().line - first + 1;
                     if length > FUNCTION_LINES_MAX {
-                        long.push((start + 1, length));
+                        long.push((first, length));
                     }
-                    open = None;
                 }
+                long.extend(long_functions(group.stream()));
             }
-            None => {
-                let words: Vec<&str> = line.split_whitespace().collect();
-                let is_function = words.contains(&"fn") && !line.trim_start().starts_with("//");
-                let one_line = line.trim_end().ends_with('}') || line.trim_end().ends_with(';');
-                if is_function && !one_line {
-                    open = Some((indent, index));
-                }
-            }
+            _ => {}
         }
     }
     long
@@ -175,48 +146,6 @@ fn words_are_the_fields() {
                 words.filter_map(|word| OLD_WORDS.iter().find(|(old, _)| *old == word))
             {
                 complaints.push(format!("{}:{}: {old}: say {new}", path.display(), index + 1));
-            }
-        }
-    }
-    report(&complaints);
-}
-
-#[test]
-fn only_the_driver_and_the_tools_use_the_operating_system() {
-    let mut complaints = Vec::new();
-    for (path, text) in sources(&["src"]) {
-        let is_test = path.iter().any(|part| part == "tests");
-        if is_test || WITH_IO.iter().any(|folder| path.starts_with(Path::new("src").join(folder))) {
-            continue;
-        }
-        for (number, line) in without_tests(&text).lines().enumerate() {
-            for (word, instead) in AMBIENT {
-                // The codecs of file formats take a reader or writer.
-                let is_handed_in = *word == "std::io"
-                    && STREAMS.iter().any(|name| path.to_string_lossy().contains(name));
-                if line.contains(word) && !is_handed_in && !line.trim_start().starts_with("//") {
-                    let at = format!("{}:{}", path.display(), number + 1);
-                    complaints.push(format!("{at}: {word}; use {instead}"));
-                }
-            }
-        }
-    }
-    report(&complaints);
-}
-
-/// The type check for macOS can't find a path that exists only on Linux.
-#[test]
-fn what_differs_between_systems_is_in_one_place() {
-    let mut complaints = Vec::new();
-    for (path, text) in sources(&["src"]) {
-        let is_test = path.with_extension("").iter().any(|part| part == "tests");
-        if is_test || path.starts_with(SYSTEM) {
-            continue;
-        }
-        for (number, line) in without_tests(&text).lines().enumerate() {
-            if let Some(word) = SYSTEM_WORDS.iter().find(|word| line.contains(**word)) {
-                let at = format!("{}:{}", path.display(), number + 1);
-                complaints.push(format!("{at}: {word} belongs in {SYSTEM}"));
             }
         }
     }
@@ -265,31 +194,6 @@ fn tests_skip_only_through_the_helpers() {
     report(&complaints);
 }
 
-/// A planted bug of the kill table is one word in a line of the product, and has no code of its own.
-#[test]
-fn planted_bugs_are_few_and_small() {
-    let in_table = base::probe::Mutant::IN_KILL_TABLE.iter().map(|mutant| format!("{mutant:?}"));
-    let in_table: BTreeSet<String> = in_table.collect();
-    let (mut planted, mut complaints) = (Vec::new(), Vec::new());
-    for (path, text) in sources(&["src"]) {
-        for (number, line) in without_tests(&text).lines().enumerate() {
-            let at = format!("{}:{}", path.display(), number + 1);
-            let bugs = line.split("planted(Mutant::").skip(1);
-            let bugs = bugs.filter_map(|bug| Some(bug.split_once(')')?.0.to_owned()));
-            let bugs: Vec<String> = bugs.filter(|bug| in_table.contains(bug)).collect();
-            let opens_block = line.trim_start().starts_with("if planted(") && line.ends_with('{');
-            if opens_block && !bugs.is_empty() {
-                complaints.push(format!("{at}: a planted bug with code of its own"));
-            }
-            planted.extend(bugs);
-        }
-    }
-    let names: BTreeSet<&String> = planted.iter().collect();
-    assert!(!names.is_empty() && names.len() <= PLANTED_MAX, "{} planted bugs", names.len());
-    assert_eq!(names.len(), planted.len(), "each is planted in one place");
-    report(&complaints);
-}
-
 #[test]
 fn every_file_says_what_it_is() {
     let mut complaints = Vec::new();
@@ -328,10 +232,14 @@ fn no_file_is_dead() {
 }
 
 #[test]
-fn the_checks_can_fail() {
-    let body = "    let x = 1;\n".repeat(FUNCTION_LINES_MAX);
-    let long = format!("fn f() {{\n{body}}}\n");
-    assert_eq!(long_functions(&long), [(1, FUNCTION_LINES_MAX + 2)]);
-    assert_eq!(long_functions("fn f() {\n}\n"), []);
-    assert_eq!(without_tests("a\n#[cfg(test)]\nmod tests;"), "a");
+fn a_long_function_is_found_wherever_it_stands() {
+    let long = |text: String| long_functions(text.parse().expect("Rust"));
+    let body = "    let x = 1;\n".repeat(FUNCTION_LINES_MAX - 2);
+    assert_eq!(long(format!("fn f() {{\n{body}}}")), []);
+    assert_eq!(long(format!("static F: [fn(); 1] = {{\n\n{body}}};")), []);
+    assert_eq!(long(format!("impl A for fn() {{\n\n{body}}}")), []);
+    let function = format!("fn f(\n) -> [u8; 1] {{\n{body}}}");
+    let length = FUNCTION_LINES_MAX + 1;
+    assert_eq!(long(format!("m! {{\n{function} }}")), [(2, length)]);
+    assert_eq!(long(format!("trait A {{\n    fn g(\n    );\n}}\n{function}")), [(5, length)]);
 }

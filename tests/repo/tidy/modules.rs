@@ -7,28 +7,29 @@ use std::{
     path::Path,
 };
 
-use super::{sources, without_tests};
+use super::product::product;
 
 /// The path of a module from the root of its crate.
 pub(super) type Module = Vec<String>;
 /// The code of each module of a crate, without comments.
 pub(super) type Files = BTreeMap<Module, String>;
 
-/// Returns the folder and the files of each crate. The binary's modules are those of `src/cli`.
+/// Returns the folder and the files of each crate. A file belongs to the nearest folder with a `lib.rs` or `main.rs`.
 pub(super) fn crates() -> Vec<(String, Files)> {
-    let all = sources(&["src", "sim"]);
-    let libraries = all.iter().filter(|(path, _)| path.ends_with("lib.rs"));
-    let mut roots: Vec<&Path> = libraries.filter_map(|(path, _)| path.parent()).collect();
-    roots.extend(["src/cli", "sim/model/src"].map(Path::new));
-    let read = |root: &Path| {
-        let own = all.iter().filter_map(|(path, text)| {
-            let code = without_tests(text).replace("crate::cli::", "crate::");
-            Some((module_of(path.strip_prefix(root).ok()?), code_of(&code)))
-        });
-        let own = own.filter(|(module, _)| !module.iter().any(|part| part.ends_with("tests")));
-        (root.display().to_string(), own.collect())
-    };
-    roots.into_iter().map(read).collect()
+    let is_entry = |path: &Path| path.ends_with("lib.rs") || path.ends_with("main.rs");
+    let entries = product("").filter(|(path, _)| is_entry(path));
+    let mut roots: BTreeSet<&Path> = entries.filter_map(|(path, _)| path.parent()).collect();
+    // All modules of the binary are in this folder, so it counts as a crate.
+    roots.insert(Path::new("src/cli"));
+    let mut crates: BTreeMap<String, Files> = BTreeMap::new();
+    for (path, text) in product("") {
+        let root = path.ancestors().find(|folder| roots.contains(folder));
+        let root = root.unwrap_or_else(|| panic!("{} is in no crate", path.display()));
+        let module = module_of(path.strip_prefix(root).expect("below its ancestor"));
+        let code = code_of(&text.replace("crate::cli::", "crate::"));
+        crates.entry(root.display().to_string()).or_default().insert(module, code);
+    }
+    crates.into_iter().collect()
 }
 
 /// Makes a crate of paths and their code, for the tests of the checks.
@@ -42,7 +43,8 @@ fn module_of(file: &Path) -> Module {
     parts.filter(|part| !["mod", "lib"].contains(&part.as_str())).collect()
 }
 
-fn code_of(text: &str) -> String {
+/// Returns a text without its lines of comments.
+pub(super) fn code_of(text: &str) -> String {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
     lines.flat_map(|line| [line, "\n"]).collect()
 }
@@ -54,18 +56,28 @@ pub(super) fn imports_of(files: &Files, module: &Module) -> BTreeSet<Module> {
     used.filter(|used| used != module).collect()
 }
 
-/// Returns the module that defines the type which `module` knows as `name`, if that is in this crate.
-pub(super) fn definer_of_type(files: &Files, module: &Module, name: &str) -> Option<Module> {
-    let defines = |module: &Module| {
-        ["struct ", "enum "].iter().any(|keyword| {
-            files[module].split(keyword).skip(1).any(|rest| leading_name(rest) == name)
-        })
+/// Returns the module from which `module`, which may be inline, imports the item at `path`. If it imports none of that
+/// name from this crate, that is `module` itself.
+pub(super) fn origin_of(files: &Files, module: &Module, path: &[String]) -> Module {
+    let Some((name, [])) = path.split_first() else {
+        let mut path = resolve(module, path);
+        let name = path.split_off(path.len() - 1);
+        return origin_of(files, &path, &name);
     };
-    if defines(module) {
-        return Some(module.clone());
+    let imports = files.get(module).map(|code| named_in(files, module, &use_items(code)));
+    let import = imports.into_iter().flatten().find(|path| path.last() == Some(name));
+    match import.as_ref().and_then(|path| path.split_last()) {
+        Some((_, from)) if from != module => origin_of(files, &from.to_vec(), path),
+        _ => module.clone(),
     }
-    let mut paths = named_in(files, module, &files[module]).into_iter();
-    definer(files, paths.find(|path| path.last().is_some_and(|last| last == name))?)
+}
+
+/// Returns the `use` items at the top level of a file, including its re-exports.
+fn use_items(code: &str) -> String {
+    let private = code.split_inclusive(";\n").filter_map(|item| {
+        item.strip_prefix("use ").or_else(|| Some(item.split_once("\nuse ")?.1))
+    });
+    private.fold(split_exports(code).0, |all, item| all + item)
 }
 
 /// Splits a file into its re-exports and the rest.
@@ -101,7 +113,7 @@ fn definer(files: &Files, mut path: Module) -> Option<Module> {
 }
 
 /// Returns every path that begins with one of `starts`. A braced import yields one path for each item.
-fn paths_in(code: &str, starts: &[&str]) -> Vec<Vec<String>> {
+pub(super) fn paths_in(code: &str, starts: &[&str]) -> Vec<Vec<String>> {
     fn read(rest: &str, before: &[String], found: &mut Vec<Vec<String>>) -> usize {
         let (mut path, mut at) = (before.to_vec(), 0);
         loop {
@@ -128,22 +140,24 @@ fn paths_in(code: &str, starts: &[&str]) -> Vec<Vec<String>> {
         found.push(path);
         at
     }
-    let mut found = Vec::new();
-    for start in starts {
-        for (at, _) in code.match_indices(&format!("{start}::")) {
-            let before = code[..at].chars().next_back();
-            let is_visibility = code[..at].ends_with("(in ");
-            if !is_visibility && before.is_none_or(|c| !c.is_alphanumeric() && !"_:$.".contains(c))
-            {
-                read(&code[at..], &[], &mut found);
-            }
+    let (mut found, mut end) = (Vec::new(), 0);
+    for (colons, _) in code.match_indices("::") {
+        let before = code[..colons].trim_end_matches(is_in_name);
+        // What stands in the braces of an import has been read with it.
+        if before.len() >= end && !before.ends_with([':', '$', '.']) && !before.ends_with("(in ") {
+            end = before.len() + read(&code[before.len()..], &[], &mut found);
         }
     }
+    found.retain(|path| starts.contains(&path[0].as_str()));
     found
 }
 
-pub(super) fn leading_name(text: &str) -> String {
-    text.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
+fn is_in_name(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
+fn leading_name(text: &str) -> String {
+    text.chars().take_while(|c| is_in_name(*c)).collect()
 }
 
 fn resolve(module: &[String], path: &[String]) -> Module {
