@@ -322,13 +322,13 @@ named! {
         KeepsOversizedWrite => "keeps_oversized_write",
         /// A node lets a write to database 1 or 2 use all free disk space, as if no other member were writing.
         IgnoresOtherWriters => "ignores_other_writers",
-        /// M1: a node accepts what fits its own memory, although another member has less.
+        /// P1: a node accepts what fits its own memory, although another member has less.
         IgnoresSmallestMember => "ignores_smallest_member",
-        /// M2: a large request is read although there is no memory for it.
+        /// P2: a large request is read although there is no memory for it.
         AdmitsEveryRequest => "admits_every_request",
-        /// M3: keys keep changing however many old values the snapshots hold.
+        /// P3: keys keep changing however many old values the snapshots hold.
         KeepsEveryOldValue => "keeps_every_old_value",
-        /// M4: clients that don't read stay connected although the process is short of memory.
+        /// P4: clients that don't read stay connected although the process is short of memory.
         KeepsSlowReaders => "keeps_slow_readers",
         /// A dump has only the keys of the first slot.
         DumpLacksKeys => "dump_lacks_keys",

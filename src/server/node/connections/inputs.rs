@@ -1,4 +1,4 @@
-//! Admits large requests and transactions before they are read (M2 in `docs/internals/memory.md`).
+//! Admits large requests and transactions before they are read (P2 in `docs/internals/memory.md`).
 //!
 //! Each claims several times its size, for the copies that it will need. Those that don't fit wait in the order of
 //! their arrival. The size of a request with many arguments shows only as it is read, so its claim grows. Half of the

@@ -239,7 +239,7 @@ impl Node {
         is_waiting
     }
 
-    /// While memory is short and the clients hold much of it, closes the one that holds most (M4).
+    /// While memory is short and the clients hold much of it, closes the one that holds most (P4).
     /// Before that, clients give up the buffers that they keep for reuse.
     fn close_slow_readers(&mut self) {
         let budget = &self.capacity.budget;
@@ -259,7 +259,7 @@ impl Node {
         }
     }
 
-    /// Ends the snapshots that have held up all writes for some time, and whose readers don't get on (M3).
+    /// Ends the snapshots that have held up all writes for some time, and whose readers don't get on (P3).
     fn drop_stalled_snapshots(&mut self, time: Now, holds_writes: bool) {
         let now = time.mono;
         let (since, timeout) = (&mut self.capacity.shares.held_since, self.setup.timing.silence);
