@@ -68,7 +68,7 @@
 //!
 //! | `src/redis` | has | knows nothing of |
 //! |---|---|---|
-//! | `json` | JSON documents: their encoding, text, paths and changes | all other crates |
+//! | `json` | JSON documents: their encoding, text, paths and changes | tables, commands, searches |
 //! | `search` | search indexes, queries, aggregations and cursors | tables, logs, users |
 //! | `store` | tables, changes, their undo, snapshots, and paused searches | commands, the layouts of types |
 //! | `rdb` | Redis' RDB files, and the payloads of DUMP | commands, the layouts of types |
@@ -134,7 +134,8 @@
 //! | voter, learner | a member that majorities count; one that they don't count yet |
 //! | incarnation | one run of a node, from start to stop |
 //! | identity | of a cluster: what tells it from another one with the same founders |
-//! | fenced | of a node: its directory may be the wrong one, so it serves no data |
+//! | displaced | of a node: its directory may be the wrong one, so it serves no data; the code calls this `Fenced` |
+//! | fenced | of a cluster: it refuses writes in favour of another one |
 //! | stream | the writes of databases 1 and 2 that a node sends to a peer, in order, over any number of links |
 //! | session | the life of a stream: it ends when a peer restarts or falls too far behind |
 //! | session, in `strong/` | the requests of one client that are not answered yet |

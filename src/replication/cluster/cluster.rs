@@ -692,7 +692,7 @@ impl Cluster {
         matches!(self.status, Status::Fenced(_))
     }
 
-    /// If this node is fenced, returns why it serves no data and what the operator should do.
+    /// If this node is displaced, returns why it serves no data and what the operator should do.
     #[must_use]
     pub fn fence_reason(&self) -> Option<&str> {
         self.identity.fence_reason(&self.peers, self.is_bootstrapped())

@@ -1,6 +1,6 @@
 //! Whether this node really is the member that it believes to be (`docs/internals/bootstrap.md#identity`).
 //!
-//! A node is fenced, and serves no data, in two cases:
+//! A node is displaced (`Fenced`), and serves no data, in two cases:
 //! - Another cluster has a member at its address, and no quorum of its own cluster confirms it, so its directory may be
 //!   the wrong one. This ends when such a quorum appears.
 //! - It is a clone of a member that runs elsewhere. This never ends.
@@ -45,7 +45,7 @@ impl Identity {
         }
     }
 
-    /// If this node is fenced, returns why, and what to do.
+    /// If this node is displaced, returns why, and what to do.
     pub(crate) fn fence_reason(&self, peers: &Peers, is_bootstrapped: bool) -> Option<&str> {
         let is_confirmed = || {
             is_bootstrapped

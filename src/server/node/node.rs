@@ -447,7 +447,7 @@ impl Node {
         self.cluster.identity()
     }
 
-    /// If this node is fenced, returns why it serves no data and what the operator should do.
+    /// If this node is displaced, returns why it serves no data and what the operator should do.
     #[must_use]
     pub fn fence_reason(&self) -> Option<&str> {
         self.cluster.fence_reason()

@@ -1,4 +1,4 @@
-//! Which requests a node serves while it joins or leaves the cluster, or is fenced.
+//! Which requests a node serves while it joins or leaves the cluster, or is displaced.
 
 use data::command::{
     Spec,
@@ -21,7 +21,7 @@ pub(crate) enum Service {
     Relayed,
     /// The node is leaving, and new writes would be lost with it (M7).
     Leaving,
-    /// The node is fenced, because it may not be the member that clients expect.
+    /// The node is displaced, because it may not be the member that clients expect.
     Fenced,
 }
 
