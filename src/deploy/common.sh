@@ -11,7 +11,7 @@ export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$repository" log -1 --fo
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-usage() { sed -n '2,/^[^#]/s/^# \?//p' "$script"; }
+usage() { sed -n '/^# shellcheck /q; 2,$s/^# \?//p' "$script"; }
 warn() { echo "${0##*/}: warning: $*" >&2; }
 fail() { echo "${0##*/}: $*" >&2; exit 2; }
 
