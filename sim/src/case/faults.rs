@@ -343,10 +343,10 @@ impl Way {
 
 /// Declares the kinds of faults with their names in reports.
 macro_rules! classes {
-    ($($(#[$doc:meta])* $class:ident => $name:literal,)*) => {
+    ($($(#[doc = $doc:literal])+ $class:ident => $name:literal,)*) => {
         /// The kinds of faults that reports count.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum FaultClass { $($(#[$doc])* $class,)* }
+        pub enum FaultClass { $($(#[doc = $doc])+ $class,)* }
 
         impl FaultClass {
             pub const ALL: &[Self] = &[$(Self::$class,)*];
@@ -354,66 +354,118 @@ macro_rules! classes {
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$class => $name,)* }
             }
+
+            /// Returns what happens in such a fault, which is the variant's documentation.
+            pub const fn what(self) -> &'static str {
+                match self { $(Self::$class => concat!($($doc),+).trim_ascii_start(),)* }
+            }
         }
     };
 }
 
 classes! {
+    /// A bit flips in data that was already fsynced. Or all nodes are killed, and bits flip at most of them.
     BitRot => "bits rotten",
+    /// All machines lose power at the same time.
     Blackout => "blackouts",
+    /// Some of a node's connections break.
     BrokenLinks => "broken links",
+    /// One event loop iteration takes up to 12 s.
     Busy => "busy nodes",
+    /// An operator sends CLIENT PAUSE.
     ClientPause => "client pauses",
+    /// One wall clock jumps, and is corrected later.
     ClockJump => "clock jumps",
+    /// All wall clocks are changed by hours, and changed back later.
     ClocksSet => "clocks set",
+    /// A copy of a running node is started.
     Clone => "clones",
+    /// A process is killed and restarted with `--cold-start`.
     ColdRestart => "cold restarts",
+    /// An operator sends a membership command.
     Command => "commands",
-    /// A read returned fewer bytes than were available.
+    /// A socket read returns fewer bytes than are available.
     CutRead => "cut reads",
-    /// A write accepted fewer bytes than were offered.
+    /// A socket write accepts fewer bytes than it was given.
     CutWrite => "cut writes",
+    /// A machine is lost permanently.
     Death => "dead machines",
+    /// Writes fail for lack of space.
     DiskFull => "full disks",
+    /// An operator asks for a failover.
     Failover => "failovers",
+    /// A particular write crashes or freezes any leader that runs it.
     FatalRequest => "fatal requests",
+    /// A node runs on another cluster's data directory.
     ForeignDirectory => "foreign directories",
+    /// A connection ends without one side noticing.
     HalfOpen => "half-open links",
+    /// A node is cut off from all others, in one or both directions.
     Isolation => "isolations",
+    /// A process is killed, but the operating system keeps what it wrote.
     Kill => "kills",
-    /// A client gave up on a write at a frozen node, which then woke.
+    /// A client gives up at a frozen node, and repeats its write at another.
     LateWrite => "late writes",
+    /// A node is away while the others remove tombstones.
     Absence => "long absences",
+    /// Free disk space falls to the reserve.
     LowDisk => "low disks",
+    /// A shard gets a `max-memory` limit.
     MemoryLimit => "memory limits",
+    /// A write lands at the wrong position in a file.
     MisdirectedWrite => "misdirected writes",
+    /// A process is killed and restarted at a different address.
     Move => "moves",
+    /// A node's connections have limited bandwidth.
     NarrowLinks => "narrow links",
+    /// A node has an outdated cluster secret.
     OldSecret => "old secrets",
+    /// Messages from one node to another are held back.
     OneWay => "one-way partitions",
+    /// A fatal request stops its leader at once.
     Panic => "panics",
+    /// A node is cut off either from its own shard or from all other shards.
     PartialIsolation => "partial isolations",
+    /// Messages between two nodes are held back.
     Partition => "partitions",
+    /// A process freezes for a while.
     Pause => "pauses",
+    /// Each sector that was not fsynced is kept, lost or partly written.
     PowerLoss => "power losses",
+    /// The connections between two nodes break.
     Reset => "resets",
+    /// An endless script runs.
     RunawayScript => "runaway scripts",
+    /// `SCRIPT KILL` at another member ends such a script.
     ScriptKill => "script kills",
+    /// A node is busy again and again.
     BusySeries => "series of long turns",
+    /// A node is restarted from an earlier snapshot of its disk.
     SetBack => "disks set back",
+    /// All messages between two shards are held back.
     ShardPartition => "shard partitions",
-    /// Models a firewall, or a change of address that the other nodes have not learned of.
+    /// A node can connect to the others, but they cannot connect to it, as behind a firewall or after a change of
+    /// address that they have not learned of.
     Shield => "shielded nodes",
+    /// The end of a log is missing after a kill.
     ShorterLog => "shorter logs",
+    /// Disk writes take longer, or hang for 10 s.
     SlowDisk => "slow disks",
+    /// Messages take longer to arrive.
     SlowLink => "slow links",
+    /// A client does not read its replies.
     SlowReader => "slow readers",
+    /// Some of a node's connections deliver nothing, although new connections work.
     StalledLinks => "stalled links",
+    /// A process receives SIGTERM, and is restarted later.
     Stop => "stops",
+    /// An fsync fails, and a power failure can then lose its data.
     SyncFails => "failed syncs",
-    /// A client sent its requests in two parts, or only the first: [`super::Torn`].
+    /// A request is sent in two parts, or only its first part is sent.
     TornRequest => "torn requests",
+    /// Every read from a disk fails.
     Unreadable => "unreadable disks",
+    /// A machine comes back with an empty disk.
     Wipe => "wiped disks",
 }
 

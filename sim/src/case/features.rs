@@ -17,9 +17,9 @@ const STANDBY_PERCENT: u64 = 50;
 
 /// Declares the features, each with its name on the command line and the percentage of seeds that draw it.
 macro_rules! features {
-    ($($feature:ident => $name:literal, $percent:literal;)*) => {
+    ($($(#[doc = $doc:literal])+ $feature:ident => $name:literal, $percent:literal;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Feature { $($feature,)* }
+        pub enum Feature { $($(#[doc = $doc])+ $feature,)* }
 
         impl Feature {
             pub const ALL: &[Self] = &[$(Self::$feature,)*];
@@ -31,39 +31,73 @@ macro_rules! features {
             pub const fn percent(self) -> u64 {
                 match self { $(Self::$feature => $percent,)* }
             }
+
+            /// Returns what a case with this feature has, which is the variant's documentation.
+            pub const fn what(self) -> &'static str {
+                match self { $(Self::$feature => concat!($($doc),+).trim_ascii_start(),)* }
+            }
         }
     };
 }
 
 features! {
+    /// The write commands of all data types.
     AllCommands => "all-commands", 25;
+    /// An archive in S3 (`docs/internals/history.md#simulation`), whose requests fail or are late.
     Archive => "archive", 12;
+    /// A backup of the running cluster.
     Backups => "backups", 15;
+    /// Redis Cluster ports, and clients of them.
     ClusterPort => "cluster-port", 25;
+    /// Eviction. Implies `shards`.
     Eviction => "eviction", 0;
+    /// Hash fields that expire.
     Fields => "fields", 25;
+    /// A second cluster that follows the first with `quorate import`, and takes over.
     Following => "following", 1;
+    /// Libraries that are replaced while their functions are called.
     Functions => "functions", 20;
+    /// Point-in-time recovery, which cannot be turned off.
     History => "history", 100;
+    /// Keyspace notifications. Implies `shards`.
     KeyspaceEvents => "keyspace-events", 0;
+    /// Read leases, mostly for followers too, and without shards clocks that drift by 10 %.
     Leases => "leases", 15;
+    /// Membership changes, and rescues from a lost majority.
     Members => "members", 8;
+    /// Nodes that speak the oldest supported protocol, some until a restart upgrades them.
     MixedVersions => "mixed-versions", 20;
+    /// Writes that exceed the free memory or disk space, and requests that exceed their meter.
     Oversized => "oversized", 15;
+    /// Nodes with a `leader-priority` and a zone.
     Priorities => "priorities", 10;
+    /// Pub/Sub and client-side caching.
     PubSub => "pubsub", 30;
+    /// Producers and blocked consumers.
     Queues => "queues", 30;
+    /// Reads after READONLY and READWRITE.
     ReadOnly => "readonly", 20;
+    /// Redis replicas that follow a node by PSYNC, and often dumps for Redis at every node.
     RedisReplicas => "replicas", 30;
+    /// Nodes that start from a backup, or from an old data directory.
     Restore => "restore", 16;
+    /// SCAN, KEYS and DBSIZE during writes.
     Scans => "scans", 12;
+    /// Scripts in place of transactions, and scripts that fail.
     Scripts => "scripts", 40;
+    /// JSON documents, indexes, searches and a Bloom filter.
     Search => "search", 15;
+    /// Sentinel ports, and clients that ask them for the master.
     SentinelPort => "sentinel-port", 20;
+    /// Two to four shards, between which slots move. In half of the cases one shard just joins and leaves.
     Shards => "shards", 3;
+    /// A standby that is promoted. Half of the seeds that draw `following` have one.
     Standby => "standby", 0;
+    /// STRONGDATABASES, with the value that the cluster already has.
     StrongDatabases => "strong-databases", 12;
+    /// Changes of ACL users and of the ACL file.
     Users => "users", 15;
+    /// WAIT after writes.
     Wait => "wait", 15;
 }
 

@@ -1,6 +1,7 @@
 //! The oracles, which check a run using what clients saw and what the replicas contain at the end.
 //!
 //! An oracle does not depend on a simulator. It reports the first violation: its own name, the key, and the reason.
+//! [`subjects`] lists all oracles.
 
 use crate::{
     describe,
@@ -39,6 +40,7 @@ pub mod serial;
 pub mod silence;
 pub mod slowness;
 pub mod strings;
+pub mod subjects;
 pub mod thin_air;
 pub(crate) mod unmerged;
 pub mod version_monotonicity;

@@ -1,19 +1,11 @@
-//! Compares the documents about the simulator with its flags, oracles, faults, exit codes and sources.
+//! Compares the documents about the simulator with its flags, exit codes and sources.
 
-use std::{
-    collections::BTreeSet,
-    env, fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{collections::BTreeSet, env, fs, path::PathBuf, process::Command};
 
-use sim::{
-    case::{FaultClass, Feature},
-    oracle::Kind,
-};
+use sim::oracle::Kind;
 
 /// Flags that appear in [`GUIDE`] but belong to other programs.
-const FOREIGN: &[&str] = &["cold-start", "release"];
+const FOREIGN: &[&str] = &["release", "test"];
 
 /// Flags of the servers and benchmarks, which may appear only in [`FIGURES`].
 const OF_BENCHMARKS: &[&str] = &[
@@ -61,14 +53,6 @@ fn flags(text: &str) -> BTreeSet<String> {
     names.filter(named).map(str::to_owned).collect()
 }
 
-/// Returns the rows of all Markdown tables that begin with `head`, each as its first cell without backticks and the
-/// rest of the row.
-fn rows<'t>(text: &'t str, head: &str) -> Vec<(&'t str, &'t str)> {
-    let tables = text.split("\n\n").filter(|paragraph| paragraph.starts_with(head));
-    let lines = tables.flat_map(|table| table.lines().skip(2));
-    lines.filter_map(|line| line.strip_prefix("| `")?.split_once("` |")).collect()
-}
-
 #[test]
 fn flags_are_those_of_the_program() {
     let output = Command::new(env!("CARGO_BIN_EXE_sim")).arg("--help").output().expect("it runs");
@@ -82,65 +66,6 @@ fn flags_are_those_of_the_program() {
     let unknown = |name: &&String| !known.contains(*name) && !is_foreign(name);
     for page in FIGURES {
         assert_eq!(flags(&read(page)).iter().find(unknown), None, "a flag in {page}");
-    }
-}
-
-/// Appends the text of each source file below a folder to `found`, without its unit tests.
-fn sources(folder: &Path, found: &mut Vec<String>) {
-    for entry in fs::read_dir(folder).expect("a readable folder") {
-        let path = entry.expect("a readable entry").path();
-        if path.is_dir() {
-            sources(&path, found);
-        } else {
-            let text = fs::read_to_string(&path).expect("a readable source");
-            let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
-            found.push(code.to_owned());
-        }
-    }
-}
-
-/// Returns the names of the oracles that appear in the simulator's source code.
-fn oracles() -> BTreeSet<String> {
-    let mut found = Vec::new();
-    sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
-    let literal = |text: &str| {
-        text.trim_start().strip_prefix('"')?.split_once('"').map(|(name, _)| name.to_owned())
-    };
-    let mut names = BTreeSet::new();
-    for text in found {
-        let constants = text.split("const ORACLE").skip(1);
-        names.extend(constants.filter_map(|rest| literal(rest.split_once('=')?.1)));
-        let failures = text.split("Failure::new(").skip(1);
-        names.extend(failures.filter_map(|rest| literal(rest.split_once(',')?.1)));
-        names.extend(text.split("safety(").skip(1).filter_map(literal));
-    }
-    names
-}
-
-#[test]
-fn the_table_of_oracles_is_complete() {
-    let text = read(GUIDE);
-    let told = rows(&text, "| Oracle |").into_iter().map(|(name, _)| name.to_owned());
-    assert_eq!(told.collect::<BTreeSet<_>>(), oracles(), "in {GUIDE}, in the source");
-}
-
-#[test]
-fn the_table_of_faults_is_complete() {
-    let text = read(GUIDE);
-    let told: Vec<(&str, bool)> = rows(&text, "| Fault |")
-        .into_iter()
-        .map(|(name, rest)| (name, rest.trim_end().ends_with("| yes |")))
-        .collect();
-    let known = FaultClass::ALL.iter().map(|class| (class.name(), class.in_turmoil()));
-    assert_eq!(told, known.collect::<Vec<_>>());
-}
-
-#[test]
-fn the_table_of_features_is_complete() {
-    let text = read(GUIDE);
-    for feature in Feature::ALL {
-        let row = format!("\n| `{}` | {} % |", feature.name(), feature.percent());
-        assert!(text.contains(&row), "{row}");
     }
 }
 

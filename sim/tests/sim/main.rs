@@ -8,6 +8,7 @@ mod following;
 mod kills;
 mod meter;
 mod page;
+mod reference;
 mod regressions;
 mod search;
 mod shards;
