@@ -16,7 +16,7 @@ use super::{
 
 /// A batch is sent once it has this many bytes.
 pub(super) const BATCH_SIZE: usize = 512 * 1024;
-/// A larger batch is split into several arguments, because `max-value-size` limits each.
+/// A larger batch is split into several arguments, because `proto-max-bulk-len` limits each.
 const ARGUMENT_SIZE_MAX: usize = 2 * BATCH_SIZE;
 /// Maximum bytes of unanswered batches, besides the last one.
 const WINDOW_SIZE: usize = 8 * BATCH_SIZE;
