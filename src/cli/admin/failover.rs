@@ -27,10 +27,10 @@ pub(crate) struct Failover {
     #[arg(value_name = "HOST:PORT,...")]
     nodes: Option<String>,
 
-    /// Make this member the leader [default: the most up-to-date follower]
+    /// Make this member the leader [default: the best follower]
     ///
-    /// That is the follower with the longest log. Nothing changes if the member already leads. A number is an id, or
-    /// else a port of localhost.
+    /// That is the healthy voter with the highest leader-priority, and among those the one with the longest log.
+    /// Nothing changes if the member already leads. A number is an id, or else a port of localhost.
     #[arg(long, value_name = "ID|HOST:PORT")]
     to: Option<String>,
 
