@@ -59,8 +59,7 @@ fn the_docs_lead_to_the_first_set() {
     if !is_inside("the_docs_lead_to_the_first_set") {
         return;
     }
-    let section =
-        slow::handbook::section("reference/members.md", "Three machines without a package");
+    let section = slow::handbook::section("operate/install.md", "Three machines without a package");
     let blocks: Vec<&str> = section.split("\n```\n").skip(1).step_by(2).collect();
     let [prepare, start, use_it] = blocks[..] else { panic!("other steps: {blocks:?}") };
     let mut network = Network::new(3);

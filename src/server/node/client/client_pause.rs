@@ -1,4 +1,4 @@
-//! CLIENT PAUSE and CLIENT UNPAUSE (`docs/internals/requests.md#client-pause`).
+//! CLIENT PAUSE and CLIENT UNPAUSE (`docs/reference/differences.md#client-pause-and-client-kill`).
 //!
 //! Every member accepts writes, so the node that gets the command passes it to the other members, and replies when all
 //! have confirmed it. Each member holds the requests of its own clients before they start. A held request stays in the

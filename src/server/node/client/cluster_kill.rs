@@ -1,4 +1,4 @@
-//! CLIENT KILL with SCOPE CLUSTER (`docs/internals/requests.md#client-kill`).
+//! CLIENT KILL with SCOPE CLUSTER (`docs/reference/differences.md#client-pause-and-client-kill`).
 //!
 //! The client's node passes the options to the other members of its shard, and to one member of each other shard. That
 //! member passes them on to the rest of its shard, and answers for all of them.

@@ -1,5 +1,5 @@
 //! Tracks the addresses of members that have moved, until the configuration contains them
-//! (`docs/reference/members.md#another-address`).
+//! (`docs/operate/members.md#change-a-nodes-address`).
 //!
 //! A move needs a quorum to become part of the configuration. If all members have moved, they must find each other
 //! first. So a node passes on the addresses at which it reaches members, if they differ from those in the
