@@ -29,7 +29,7 @@ pub(crate) struct Failover {
 
     /// Make this member the leader [default: the best follower]
     ///
-    /// That is the healthy voter with the highest leader-priority, and among those the one with the longest log.
+    /// The best follower is the healthy voter with the highest leader-priority, and among those the longest log.
     /// Nothing changes if the member already leads. A number is an id, or else a port of localhost.
     #[arg(long, value_name = "ID|HOST:PORT")]
     to: Option<String>,
