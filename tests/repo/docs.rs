@@ -409,6 +409,37 @@ fn cited_sections_exist() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// A page names constants instead of repeating their values, as in "`A`, `B` and `C` in `src/file.rs`".
+#[test]
+fn named_constants_exist() {
+    let home = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let (mut named, mut missing) = (0, Vec::new());
+    for path in pages() {
+        let text = Vec::from_iter(read(&path).split_whitespace()).join(" ");
+        let parts = Vec::from_iter(text.split('`'));
+        for (at, pair) in parts.windows(2).enumerate() {
+            let [" in ", file] = *pair else { continue };
+            if !file.starts_with("src/") || Path::new(file).extension() != Some("rs".as_ref()) {
+                continue;
+            }
+            let source = read(&home.join(file));
+            let is_separator = |c: char| !c.is_alphanumeric() && c != '_';
+            let words = BTreeSet::from_iter(source.split(is_separator));
+            for pair in parts[..at].rchunks_exact(2) {
+                named += 1;
+                if !pair[1].split("::").all(|word| words.contains(word)) {
+                    missing.push(format!("{}: {} in {file}", path.display(), pair[1]));
+                }
+                if ![", ", " and "].contains(&pair[0]) {
+                    break;
+                }
+            }
+        }
+    }
+    assert!(named > 20, "the names were found");
+    assert!(missing.is_empty(), "{missing:#?}");
+}
+
 /// mdBook leaves out a page that is not in `SUMMARY.md`.
 #[test]
 fn the_table_of_contents_lists_every_page() {
