@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use crate::checker::{Checked, Checker, require};
 use base::{
-    members::{Configuration, Votes},
+    members::Configuration,
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
@@ -233,11 +233,7 @@ impl Host {
         rng: &mut Rng,
     ) -> Result<Vec<(NodeId, Packet)>, String> {
         self.raft.set_lease(self.lease);
-        self.raft.set_lease_partners(Votes::of_bits(if self.has_follower_leases {
-            u64::MAX
-        } else {
-            0
-        }));
+        self.raft.set_follower_leases(self.has_follower_leases);
         self.late_clock.into_iter().for_each(|clock| self.raft.on_inputs_received(clock.0));
         self.read_under_lease(checker)?;
         self.begin_reads();

@@ -12,7 +12,7 @@ use crate::{
     world::{CONFIG, World},
 };
 use base::{
-    members::{Configuration, Votes},
+    members::Configuration,
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
@@ -36,7 +36,7 @@ pub fn run(seed: u64) -> Checked {
     let (mut restarted, mut misread) =
         (Raft::new(NodeId(0), configuration, config), Raft::new(NodeId(0), configuration, config));
     raft.set_lease(Millis(pick(rng, &[0, 500])));
-    raft.set_lease_partners(Votes::of_bits(rng.bits()));
+    raft.set_follower_leases(flag(rng));
     for turn in 0..TURNS {
         let now = Instant::ZERO + Millis(40 * turn);
         raft.use_follower_lease(now);
@@ -106,11 +106,7 @@ fn message(raft: &Raft, rng: &mut Rng) -> Message {
             is_urgent: flag(rng),
         }),
         4 => Body::Ask { number, data_loss },
-        5 => Body::Campaign(Campaign {
-            is_pre_vote: flag(rng),
-            is_disaster: flag(rng),
-            last: position(rng),
-        }),
+        5 => Body::Campaign(Campaign { is_pre_vote: flag(rng), last: position(rng) }),
         6 => Body::ReadIndex { incarnation: 1, number, index: index(rng), is_committed: flag(rng) },
         7 => Body::Stand,
         8 => Body::Lease { duration: Millis(pick(rng, &[1, 100, u64::MAX])), until },

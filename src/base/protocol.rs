@@ -12,24 +12,33 @@ pub struct Protocol(pub u16);
 
 impl Protocol {
     /// The oldest version that this release talks to.
-    pub const OLDEST: Self = Self(20);
-    pub const NEWEST: Self = Self(21);
+    pub const OLDEST: Self = Self(21);
+    pub const NEWEST: Self = Self(22);
 
     /// Returns the error for a node whose version is unknown, but below [`Protocol::OLDEST`].
     #[must_use]
     pub fn too_old(node: &str) -> String {
-        format!("{node} runs a release that is too old; {}", Self::way_to_upgrade())
+        let way = roll_or_stop("one release at a time, up to quorate 0.3.0");
+        format!("{node} runs a release that is too old; {way}")
     }
 
-    /// Returns what an operator should do about a node whose version is below [`Protocol::OLDEST`].
+    /// Returns what an operator should do about a node of this version, which is below [`Protocol::OLDEST`].
     #[must_use]
-    pub fn way_to_upgrade() -> String {
-        format!(
-            "upgrade all nodes of all shards to quorate 0.2.0, which has version {}, and then to this release; or stop \
-             them all, and start them with this release",
-            Self::OLDEST
-        )
+    pub fn way_to_upgrade(self) -> String {
+        match self.0 {
+            20.. => roll_or_stop("to quorate 0.3.0"),
+            19 => roll_or_stop("to quorate 0.2.0, then to 0.3.0"),
+            // No numbered release talks to these versions.
+            ..=18 => "stop all nodes of all shards, and start them with this release".to_owned(),
+        }
     }
+}
+
+fn roll_or_stop(steps: &str) -> String {
+    format!(
+        "upgrade all nodes of all shards {steps}, and then to this release; or stop them all, and start them with \
+         this release"
+    )
 }
 
 impl fmt::Display for Protocol {

@@ -1,6 +1,6 @@
 //! Checkpoints and snapshots leave time for the clients.
 
-use base::{limits::Limits, protocol::Protocol, time::Millis};
+use base::{limits::Limits, time::Millis};
 use harness::cluster::Setup;
 
 use super::three::Three;
@@ -58,17 +58,6 @@ fn save_does_not_wait_for_other_members() {
     begin_stalled(&mut three, 2);
     three.ask(1, "BGSAVE");
     assert_eq!(three.ask(1, "SAVE"), "+OK");
-}
-
-#[test]
-fn a_member_of_an_earlier_release_is_not_told_of_checkpoints() {
-    let mut three = Three::new();
-    three.cluster.set_protocol(three.nodes[1], Protocol(20));
-    three.restart(1);
-    three.cluster.advance(Millis(1000));
-    begin_stalled(&mut three, 2);
-    three.ask(1, "BGSAVE");
-    assert_eq!(saves(&mut three, [1]), [1]);
 }
 
 /// Returns the milliseconds until a follower has a snapshot of 200 parts, while the leader gets `request` in each.

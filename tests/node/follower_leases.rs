@@ -1,6 +1,6 @@
 //! Followers that read under a lease of their own.
 
-use base::{limits::Timing, probe::Mutant, protocol::Protocol, time::Millis};
+use base::{limits::Timing, probe::Mutant, time::Millis};
 use harness::cluster::Setup;
 
 use super::three::{Three, holds_but_not_with};
@@ -160,16 +160,6 @@ fn an_orderly_stop_and_a_failover_do_not_wait_for_the_lease() {
     assert!(takes_lease(&mut three, 2));
     assert_eq!(three.ask(0, "FAILOVER\r\nSET a 2"), "+OK +OK");
     assert_ne!(three.cluster.leader(), Some(three.nodes[0]));
-}
-
-#[test]
-fn a_follower_of_the_last_release_asks_the_leader() {
-    let mut three = start("SET a 1");
-    three.cluster.set_protocol(three.nodes[2], Protocol::OLDEST);
-    three.restart(2);
-    three.cluster.advance(Millis(2000));
-    assert!(!takes_lease(&mut three, 2) && takes_lease(&mut three, 1));
-    assert_eq!(three.ask(2, "GET a"), "1");
 }
 
 #[test]

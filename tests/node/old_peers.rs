@@ -5,11 +5,14 @@ use base::{
     protocol::Protocol,
     record::NodeId,
 };
-use node::wire::{Frame, Greeting, Hello, PEER_BYTE, PROTOCOL};
+use node::{
+    Measured,
+    wire::{Frame, Greeting, Hello, PEER_BYTE, PROTOCOL},
+};
 
 use crate::stage::Stage;
 
-const TOO_OLD: Protocol = Protocol(Protocol::OLDEST.0 - 1);
+const TOO_OLD: Protocol = Protocol(20);
 
 fn restart(stage: &mut Stage, node: usize, protocol: Protocol) {
     stage.cluster.crash(node);
@@ -17,6 +20,10 @@ fn restart(stage: &mut Stage, node: usize, protocol: Protocol) {
     stage.cluster.restart(node);
     stage.cluster.wake(node);
     stage.run(3000);
+    // A node sends its bulletin when the driver measures.
+    let (restarted, now) = stage.cluster.drive(node).expect("the node is up");
+    restarted.handle_measured(now, Measured::default());
+    stage.run(1000);
 }
 
 fn ask_in_full(stage: &mut Stage, node: usize, request: &str) -> String {
@@ -40,12 +47,12 @@ fn a_member_that_is_too_old_gets_no_data_until_it_is_upgraded() {
     assert_eq!(stage.ask(old, "JSON.GET a\r\nACL USERS"), "1 ann default");
 }
 
-#[test]
-fn the_refusal_of_a_hello_names_the_way_to_upgrade() {
+/// Returns what a node answers to the hello of a member with this version.
+fn refusal(version: Protocol) -> String {
     let mut stage = Stage::new(1, 1);
     let members = Members::form("localhost:9001", &["localhost:9000".to_owned()]).unwrap();
     let hello = Hello {
-        protocol: PROTOCOL,
+        protocol: PROTOCOL.min(version.0),
         cluster: members.cluster_id(),
         slots: 4,
         from: NodeId(1),
@@ -53,20 +60,39 @@ fn the_refusal_of_a_hello_names_the_way_to_upgrade() {
         incarnation: 1,
         directory_id: 1,
         formed: false,
-        members: &Greeting::encode(TOO_OLD, &members, &Provenance::default()),
+        members: &Greeting::encode(version, &members, &Provenance::default()),
     };
     let mut bytes = vec![PEER_BYTE];
     Frame::Hello(hello).encode(&mut bytes);
     let link = stage.cluster.connect(0);
-    let refusal = String::from_utf8_lossy(&stage.cluster.ask(link, &bytes)).into_owned();
-    assert!(refusal.contains("localhost:9001 uses version 19 of the protocol"), "{refusal}");
-    assert!(refusal.contains("upgrade all nodes of all shards to quorate 0.2.0"), "{refusal}");
+    String::from_utf8_lossy(&stage.cluster.ask(link, &bytes)).into_owned()
 }
 
 #[test]
-fn a_cluster_that_is_too_old_does_not_become_a_shard() {
+fn the_refusal_of_a_hello_names_the_way_to_upgrade() {
+    let stop = "; stop all nodes of all shards, and start them with this release";
+    for (version, way) in [
+        (
+            20,
+            "; upgrade all nodes of all shards to quorate 0.3.0, and then to this release; or stop",
+        ),
+        (19, "; upgrade all nodes of all shards to quorate 0.2.0, then to 0.3.0, and then to this"),
+        (18, stop),
+        (13, stop),
+        (9, stop),
+    ] {
+        let refusal = refusal(Protocol(version));
+        let versions = format!(
+            "localhost:9001 uses version {version} of the protocol between nodes, and localhost:9000 uses version 22"
+        );
+        assert!(refusal.contains(&format!("{versions}{way}")), "{refusal}");
+    }
+}
+
+#[test]
+fn a_cluster_of_protocol_19_does_not_become_a_shard() {
     let mut stage = Stage::new(2, 1);
-    restart(&mut stage, 1, TOO_OLD);
+    restart(&mut stage, 1, Protocol(19));
     stage.add(1);
     stage.run(3000);
     let listed = ask_in_full(&mut stage, 0, "SHARDS");
@@ -79,8 +105,13 @@ fn a_cluster_that_is_too_old_does_not_become_a_shard() {
 
 #[test]
 fn a_shard_that_is_too_old_is_refused_and_shown() {
+    check_shard_is_refused(TOO_OLD);
+    check_shard_is_refused(Protocol(19));
+}
+
+fn check_shard_is_refused(version: Protocol) {
     let mut stage = Stage::balanced(2, 1);
-    restart(&mut stage, 1, TOO_OLD);
+    restart(&mut stage, 1, version);
     let client = stage.send(1, "SET K0a 1");
     stage.run(60_000);
     let reply = stage.heard_in_full(client);
@@ -91,4 +122,5 @@ fn a_shard_that_is_too_old_is_refused_and_shown() {
 
     restart(&mut stage, 1, Protocol::OLDEST);
     assert_eq!(stage.ask(1, "SET K0a 1"), "+OK");
+    assert!(!ask_in_full(&mut stage, 0, "STATUS").contains("too old"));
 }

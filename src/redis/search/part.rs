@@ -94,8 +94,8 @@ impl Part {
     }
 }
 
-/// Writes a list of pairs, whose last is the failure of the index. Earlier releases read only that one. Each of
-/// the others has a field with its count and key, and then the reason.
+/// Writes a list of pairs, whose last is the failure of the index. Each of the others has a field with its count and
+/// key, and then the reason.
 fn write_failures<'v>(body: Body<'v>, info: &Info) -> Body<'v> {
     let mut pairs = Vec::new();
     for (field, failures) in &info.by_field {

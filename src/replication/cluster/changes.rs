@@ -133,12 +133,6 @@ impl Cluster {
         self.membership.protocol(member)
     }
 
-    /// Whether both this node and a peer speak a version of the protocol.
-    #[must_use]
-    pub fn shares_protocol(&self, member: NodeId, version: Protocol) -> bool {
-        self.own_protocol >= version && self.protocol_of(member) >= Some(version)
-    }
-
     /// Returns the newest protocol version that this node speaks.
     #[must_use]
     pub const fn own_protocol(&self) -> Protocol {

@@ -60,7 +60,7 @@ impl Cluster {
                 "{name} uses version {} of the protocol between nodes, and {own} uses version {}; {}",
                 greeting.newest,
                 self.own_protocol,
-                Protocol::way_to_upgrade()
+                greeting.newest.way_to_upgrade()
             ));
         }
         if hello.cluster != cluster_id || hello.slots != slots {

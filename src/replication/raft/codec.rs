@@ -9,7 +9,8 @@
 //!                            3 promise   term u64, data loss u8, 0 or 1 u8, and after 1 the vote u16,
 //!                                        then the lease in milliseconds u64, unless it is 0
 //!                            4 snapshot  position, configuration
-//!   message   term u64, incarnation u64, kind u8, then its fields in the order of their declaration
+//!   message   term u64, incarnation u64, kind u8, then its fields in the order of their declaration;
+//!             a campaign has an unused flag before its position
 //!   starts    for each term, its first position and its id u64
 //! ```
 //! The first entry of a term has kind 3, with member 65535 and the id of the term. Earlier releases take that for the
@@ -93,8 +94,8 @@ impl Message {
                 out.u64(commit.0).u64(shared.0).u64(round.0).flag(*is_urgent)
             }
             Body::Ask { number, data_loss } => out.u8(3).u64(*number).u8(*data_loss as u8),
-            Body::Campaign(Campaign { is_pre_vote, is_disaster, last }) => {
-                put_position(out.u8(4).flag(*is_pre_vote).flag(*is_disaster), *last)
+            Body::Campaign(Campaign { is_pre_vote, last }) => {
+                put_position(out.u8(4).flag(*is_pre_vote).flag(false), *last)
             }
             Body::Durable { index } => out.u8(9).u64(index.0),
             Body::Outdated => out.u8(5),
@@ -142,11 +143,10 @@ impl Message {
             }),
             2 => Body::Append(append(fields, term)?),
             3 => Body::Ask { number: fields.u64()?, data_loss: data_loss(fields)? },
-            4 => Body::Campaign(Campaign {
-                is_pre_vote: fields.flag()?,
-                is_disaster: fields.flag()?,
-                last: position(fields)?,
-            }),
+            4 => {
+                let (is_pre_vote, _unused) = (fields.flag()?, fields.flag()?);
+                Body::Campaign(Campaign { is_pre_vote, last: position(fields)? })
+            }
             5 => Body::Outdated,
             kind @ (6 | 10) => Body::ReadIndex {
                 incarnation: fields.u64()?,

@@ -121,7 +121,7 @@ impl Raft {
         if self.may_campaign() && !self.local.holds_messages() {
             // Keep earlier answers. Otherwise links that are slower than the retries would never bring a quorum.
             self.pre_vote.get_or_insert_default().count_own(&self.local);
-            self.ask_voters(true, false);
+            self.ask_voters(true);
             self.count_votes(now, rng);
         }
     }
@@ -132,18 +132,18 @@ impl Raft {
         self.follow(now, Term(self.local.promise.term.0 + step), rng);
         self.local.promise.vote = Some(self.local.me);
         self.role = Role::Candidate { votes: Candidate::new(&self.local), is_disaster };
-        self.ask_voters(false, is_disaster);
+        self.ask_voters(false);
     }
 
-    fn ask_voters(&mut self, is_pre_vote: bool, is_disaster: bool) {
+    fn ask_voters(&mut self, is_pre_vote: bool) {
         let peers: Vec<NodeId> = self.local.peers().collect();
-        peers.into_iter().for_each(|peer| self.ask_for_vote(peer, is_pre_vote, is_disaster));
+        peers.into_iter().for_each(|peer| self.ask_for_vote(peer, is_pre_vote));
     }
 
-    pub(crate) fn ask_for_vote(&mut self, member: NodeId, is_pre_vote: bool, is_disaster: bool) {
+    pub(crate) fn ask_for_vote(&mut self, member: NodeId, is_pre_vote: bool) {
         if self.local.voters.has(member) && self.local.connected.contains(member) {
             let last = self.local.log.last();
-            self.local.send(member, Body::Campaign(Campaign { is_pre_vote, is_disaster, last }));
+            self.local.send(member, Body::Campaign(Campaign { is_pre_vote, last }));
         }
     }
 
@@ -154,7 +154,7 @@ impl Raft {
         campaign: Campaign,
         rng: &mut Rng,
     ) {
-        let Campaign { is_pre_vote, last, .. } = campaign;
+        let Campaign { is_pre_vote, last } = campaign;
         let (own, Config { silence, stagger, .. }) = (self.local.log.last(), self.local.config);
         let is_up_to_date = last >= own || self.defers_to(last) || planted(Mutant::VotesForAnyLog);
         let is_free = match &self.role {

@@ -48,8 +48,7 @@ impl FollowerLease {
     /// Asks for a lease if clients read. Called after a promise, which has just extended the leader's own lease.
     pub(crate) fn maybe_ask(&mut self, local: &mut Local, leader: NodeId) {
         let clock = local.clock.0;
-        if clock < self.wanted_until.0 && clock > self.void && local.lease_partners.contains(leader)
-        {
+        if clock < self.wanted_until.0 && clock > self.void && local.has_follower_leases {
             self.asked = clock;
             local.send(leader, Body::WantGrant { asked: clock });
         }

@@ -119,7 +119,7 @@ impl Grants {
 }
 
 fn is_suitable(local: &Local, peer: &Progress) -> bool {
-    local.lease_partners.contains(peer.id)
+    local.has_follower_leases
         && local.voters.keeps(peer.id)
         && local.connected.contains(peer.id)
         && (peer.fitness, peer.data_loss) == (Fitness::Fit, DataLoss::None)

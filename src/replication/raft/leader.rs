@@ -387,7 +387,7 @@ impl Leader {
         self.send_appends(now, local, asked.with(renewed), is_for_all);
         self.announce_durable(local);
         self.run_transfer(now, local);
-        if local.lease_partners != Votes::default() && !self.is_transferring() {
+        if local.has_follower_leases && !self.is_transferring() {
             let index = local.log.commit().max(self.announced);
             self.peers
                 .iter_mut()

@@ -54,8 +54,8 @@ pub(crate) struct Local {
     pub(crate) clock: Timer,
     /// See [`crate::Raft::set_lease`].
     pub(crate) lease: Millis,
-    /// See [`crate::Raft::set_lease_partners`].
-    pub(crate) lease_partners: Votes,
+    /// See [`crate::Raft::set_follower_leases`].
+    pub(crate) has_follower_leases: bool,
     /// See [`crate::Raft::set_priorities`].
     pub(crate) priorities: BTreeMap<NodeId, i32>,
     pub(crate) embargo: Embargo,
@@ -90,7 +90,7 @@ impl Local {
             fitness: Fitness::Fit,
             clock: Timer::default(),
             lease: Millis(0),
-            lease_partners: Votes::default(),
+            has_follower_leases: false,
             priorities: BTreeMap::new(),
             embargo: Embargo::default(),
             has_stored_lease: false,

@@ -158,8 +158,6 @@ pub enum Fitness {
 pub struct Campaign {
     /// Whether the sender only asks if the receiver would vote for it. A pre-vote starts no new term.
     pub is_pre_vote: bool,
-    /// Whether the election begins a disaster recovery start (L12). Only earlier releases read this.
-    pub is_disaster: bool,
     pub last: Position,
 }
 

@@ -19,7 +19,7 @@ use crate::{
     timer::Timer,
 };
 use base::{
-    members::{Configuration, Votes},
+    members::Configuration,
     probe::{Mutant, planted},
     record::NodeId,
     rng::Rng,
@@ -172,10 +172,10 @@ impl Raft {
         self.local.lease = duration.min(self.local.config.lease_max);
     }
 
-    /// Sets the members that get a lease of their own from this one while it leads, and that it asks for one while they
-    /// lead. The leader needs a [lease](Raft::set_lease), and a commit waits for all followers that hold one.
-    pub const fn set_lease_partners(&mut self, members: Votes) {
-        self.local.lease_partners = members;
+    /// Sets whether this member grants leases to its followers, and asks its leader for one. The leader needs a
+    /// [lease](Raft::set_lease), and a commit waits for all followers that hold one.
+    pub const fn set_follower_leases(&mut self, is_on: bool) {
+        self.local.has_follower_leases = is_on;
     }
 
     /// Sets the priorities of the members, which are 0 by default. They decide who campaigns first, and who is the
@@ -193,7 +193,7 @@ impl Raft {
         self.read_requests.repeat();
         self.resend(member);
         if self.pre_vote.is_some() {
-            self.ask_for_vote(member, true, false);
+            self.ask_for_vote(member, true);
         }
     }
 

@@ -77,9 +77,7 @@ pub use crate::{
         timeline::{CommittedEntry, HistoryError, Point, Recovered, Span, Timeline, Walked},
     },
     leader::{origins::Response, slow_commands::SlowCommands},
-    message::{
-        BlockProgress, COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, ReplyList, name_of_message,
-    },
+    message::{BlockProgress, ReplyList, name_of_message},
     pubsub::{
         backlog::{Backlog, Released, Succession, notes_in},
         events::{Address, CommittedEvent, CommittedEvents},

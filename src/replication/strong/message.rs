@@ -1,19 +1,12 @@
 //! The messages between members about the strong databases.
 
-use base::{protocol::Protocol, record::NodeId};
+use base::record::NodeId;
 use data::{
     command::eviction::Policy,
     tx::{Holdups, Lookups, Replies},
 };
 use net::encoding::{self, Body, Encoding, Plain, Rest, Trailing};
 use raft::{Position, Term};
-
-/// The first protocol in which a leader sends the starts of its terms.
-pub const COMPARES_TERMS: Protocol = Protocol(21);
-/// The first protocol in which followers ask for read leases.
-pub const FOLLOWER_LEASES: Protocol = Protocol(21);
-/// The first protocol in which members merge damaged logs.
-pub const MERGES_LOGS: Protocol = Protocol(21);
 
 net::messages! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]

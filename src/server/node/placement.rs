@@ -5,13 +5,9 @@ use std::{collections::BTreeMap, fmt};
 use crate::wire::Frame;
 use base::{
     members::{Configuration, Members, Quorums, Votes},
-    protocol::Protocol,
     record::NodeId,
 };
 use data::command::parameters::{Settings, Zone};
-
-/// The first protocol that has [`Frame::Placement`].
-pub(crate) const HAS_PLACEMENT: Protocol = Protocol(21);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Placement {

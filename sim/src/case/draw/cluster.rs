@@ -127,7 +127,7 @@ impl Draft {
         if self.faults == Faults::Open {
             late_writes::add(case, features);
             runaway::add(case);
-            damaged_logs::add(case, features);
+            damaged_logs::add(case);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Damage in the logs of most members at once.
 
 use crate::{
-    case::{Case, Fault, FaultKind, Feature, Features, When},
+    case::{Case, Fault, FaultKind, When},
     chance::Chance,
 };
 
@@ -9,14 +9,13 @@ const PERCENT: u64 = 6;
 /// In this many of those cases no client uses database 1, whose keys make the cluster wait for an operator.
 const WITHOUT_QUORUM_PERCENT: u64 = 70;
 
-pub(super) fn add(case: &mut Case, features: Features) {
+pub(super) fn add(case: &mut Case) {
     let (mut chance, config) = (Chance::new(case.seed, "damaged logs", 0), &case.config);
     let is_suitable = config.nodes > 1
         && config.repairs()
         && config.core.len() == config.nodes
         && config.restored.is_empty()
-        && !case.changes_members()
-        && !features.has(Feature::MixedVersions);
+        && !case.changes_members();
     if !is_suitable || !chance.percent(PERCENT) {
         return;
     }

@@ -222,10 +222,8 @@ impl Run<'_> {
             {
                 copies.roll_back(world, self.setup, is_cold)?;
             }
-            // With `everysec` the member knows that it may have lost writes. Earlier releases notice no divergence.
-            (Some(OlderDisks::OfMember), _)
-                if !world.case.config.disks.everysec && !world.case.config.has_old_nodes() =>
-            {
+            // With `everysec` the member knows that it may have lost writes.
+            (Some(OlderDisks::OfMember), _) if !world.case.config.disks.everysec => {
                 older_disks::repair_disks(world, &self.open)?;
                 older_disks::diverge(world, self.setup)?;
             }

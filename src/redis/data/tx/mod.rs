@@ -21,7 +21,6 @@
 //! | `users` | changes of ACL users, and requests that were checked against older ones |
 //! | `follow` | FOLLOW APPLY |
 //! | `follow_checks` | what clients may not do while a shard follows |
-//! | `follow_wire` | the form in which protocol 20 relays FOLLOW with a condition |
 //! | `waiters` | which clients are blocked on which key |
 //! | `due` | which blocked clients are to be run again |
 //! | `listing` | KEYS in slices |
@@ -34,7 +33,6 @@ mod excerpt;
 mod executor;
 mod follow;
 mod follow_checks;
-mod follow_wire;
 mod functions;
 mod headroom;
 mod index_wait;

@@ -20,7 +20,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{follow_wire::unwrap_condition, paused_search::PausedSearch};
+use super::paused_search::PausedSearch;
 use crate::{
     acl::{Credentials, User},
     audit::Signature,
@@ -437,11 +437,6 @@ impl Requests {
             }
         }
         requests.words = Stored::decode(fields.rest()?)?;
-        if requests.context.extent.asked().is_some()
-            && let Some(words) = unwrap_condition(&requests.words)
-        {
-            requests.words = words;
-        }
         let mut first = 0;
         while first < requests.words.len() {
             first = requests.read_request(first)?;

@@ -119,8 +119,8 @@ frames! {
         120 Delays { turn_us: u32, disk_us: u32 },
         /// The free bytes of the sender's disk, without its reserve. It gets no answer.
         125 DiskSpace { usable: u64 },
-        /// Since protocol 21: the limit of the sender's process, what it needs besides its data and buffers, a limit
-        /// for the data that results from that, and what it has free. It gets no answer.
+        /// The limit of the sender's process, what it needs besides its data and buffers, a limit for the data
+        /// that results from that, and what it has free. It gets no answer.
         126 Memory { limit: u64, rest: u64, ceiling: u64, free: u64 },
         /// CLIENT KILL with SCOPE CLUSTER. `options` are encoded as a [`Stored`](base::proto::Stored).
         96 Kill { id: u64, options: &'a [u8] as Rest },

@@ -78,11 +78,6 @@ impl Engine {
         }
     }
 
-    /// Sets the members that speak [`crate::COMPARES_TERMS`].
-    pub const fn set_comparing_members(&mut self, members: Votes) {
-        self.term_starts.comparing = members;
-    }
-
     pub fn handle_disconnected(&mut self, member: NodeId) {
         self.connected.retract(member);
         self.log.raft.on_disconnected(member);

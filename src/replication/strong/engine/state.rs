@@ -210,13 +210,6 @@ impl Engine {
         self.log.raft.set_priorities(priorities);
     }
 
-    /// Sets the members whose protocol has [`crate::FOLLOWER_LEASES`].
-    pub const fn set_leasing_members(&mut self, members: Votes) {
-        if self.log.timing.has_follower_leases {
-            self.log.raft.set_lease_partners(members);
-        }
-    }
-
     /// Sets whether the initial import is not done, and this node neither has keys nor has lost any. Its empty tables
     /// are then valid for local reads.
     #[inline]

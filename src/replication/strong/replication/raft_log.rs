@@ -109,6 +109,7 @@ impl RaftLog {
         };
         let mut raft = Raft::new(members.me(), members.configuration(), config);
         raft.set_lease(timing.lease);
+        raft.set_follower_leases(timing.has_follower_leases);
         Self {
             raft,
             me: members.me(),

@@ -6,8 +6,6 @@ use raft::{Raft, Term};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct TermStartSends {
-    /// The members that speak [`crate::COMPARES_TERMS`].
-    pub(crate) comparing: Votes,
     /// The members that were sent the list of `term` on their current link.
     sent: Votes,
     term: Term,
@@ -25,7 +23,7 @@ impl TermStartSends {
         if self.term != term {
             (self.term, self.sent) = (term, Votes::default());
         }
-        let due = connected.among(self.comparing).without(self.sent);
+        let due = connected.without(self.sent);
         if due != Votes::default() {
             self.send(raft, due, post);
         }

@@ -9,7 +9,7 @@ use crate::{
     Node, capacity,
     monitoring::{
         bulletin::{
-            Bulletin, Details, HAS_DETAILS, MemberZone, PROBLEMS_MAX, ReportedLag, ReportedProblem,
+            Bulletin, Details, MemberZone, PROBLEMS_MAX, ReportedLag, ReportedProblem,
             TEXT_SIZE_MAX, Vitals,
         },
         histogram::Histogram,
@@ -18,7 +18,7 @@ use crate::{
         problems::{Kind, Problem},
     },
 };
-use base::{members::MemberAddress, time::Now};
+use base::{members::MemberAddress, protocol::Protocol, time::Now};
 
 /// The problems that are about other nodes, and that every node therefore finds by itself.
 const ABOUT_OTHERS: [Kind; 7] = [
@@ -43,7 +43,8 @@ pub(crate) fn own_bulletin(node: &Node, now: Now, load: (u64, Histogram)) -> Bul
     let (address, access) = (node.members.address(node.members.me()), node.setup.access);
     let (per_second, latencies) = load;
     let vitals = Vitals {
-        details: (node.cluster.own_protocol() >= HAS_DETAILS).then(|| own_details(node, now)),
+        // A test can make a node pass for a release that is too old.
+        details: (node.cluster.own_protocol() >= Protocol::OLDEST).then(|| own_details(node, now)),
         address: address.clone(),
         http: access.http_ip.zip(access.http_port).and_then(|bound| http_address(address, bound)),
         per_second,

@@ -10,10 +10,7 @@ use crate::{
     client::{self, Clients, Holding, Input, cluster_kill, wait},
     commands::Call,
     connections::{Ticket, Wait, state::Caller},
-    monitoring::{
-        bulletin::{Bulletin, HAS_DETAILS},
-        overview::Counters,
-    },
+    monitoring::{bulletin::Bulletin, overview::Counters},
     peers::{Service, hangup::Hangup, users::Trust},
     ports::{directory::Mode, sentinel::Credentials},
     replicas::Source,
@@ -197,12 +194,10 @@ impl Node {
         }
         let (requests, latencies) = (stats.load.requests(), stats.load.total());
         let load = stats.overview.count(Counters { at, requests, latencies });
-        let (own, mut whole, mut short) = (own_bulletin(self, now, load), Vec::new(), Vec::new());
-        own.encode(&mut whole);
-        own.without_details().encode(&mut short);
+        let (own, mut encoded) = (own_bulletin(self, now, load), Vec::new());
+        own.encode(&mut encoded);
         for peer in self.peers.iter_mut() {
-            let takes_details = self.cluster.protocol_of(peer.id) >= Some(HAS_DETAILS);
-            peer.ask(&Frame::Bulletin { bulletin: if takes_details { &whole } else { &short } });
+            peer.ask(&Frame::Bulletin { bulletin: &encoded });
         }
         self.monitoring.stats.overview.on_member(at, own);
         let of_shard = self.monitoring.stats.overview.sample(at, self.members.addresses());

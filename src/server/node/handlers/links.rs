@@ -6,10 +6,9 @@
 use crate::{
     Action, LinkId, Node,
     capacity::disk::Fullness,
-    checkpoint::Activity,
     peers::{
         hangup::Hangup,
-        health::{Condition, Health, REPORTS_CHECKPOINTS, REPORTS_DAMAGE},
+        health::{Condition, Health},
         links::Due,
     },
 };
@@ -158,7 +157,7 @@ impl Node {
         }
         let incarnation = self.replica.incarnation();
         self.directory.introduce(incarnation, |frame| self.links.send(link, frame));
-        self.introduce_placement(link, from);
+        self.introduce_placement(link);
         self.capacity.eviction.current.retract(from);
         let epoch = greeting.configuration.as_ref().map_or(1, |configuration| configuration.epoch);
         self.replica.with_stream(from, |stream| stream.set_epoch(epoch));
@@ -392,7 +391,7 @@ impl Node {
 
     /// Sends this node's health on a link that the member `to` has dialed, if it has changed.
     fn report_health(&mut self, link: LinkId, to: NodeId) {
-        let health = self.health(to);
+        let health = self.health();
         if let Some(peer) = self.peers.get_mut(to)
             && std::mem::replace(&mut peer.health.sent, health) != health
         {
@@ -411,7 +410,7 @@ impl Node {
     /// Sends a sign of life to a dialer whose pings are queued behind other data, so that it keeps the link open. A
     /// pong can't serve, because the dialer compares clocks by the time of the ping.
     pub(crate) fn on_overdue_ping(&mut self, link: LinkId, from: NodeId) {
-        let health = self.health(from);
+        let health = self.health();
         if let Some(peer) = self.peers.get_mut(from) {
             peer.health.sent = health;
             self.links.send(link, &health.frame());
@@ -451,8 +450,8 @@ impl Node {
         self.capacity.stalls.look(now.mono, batch, raft.leader_commit(), raft.durable());
     }
 
-    /// Returns the report for the member `to`.
-    fn health(&self, to: NodeId) -> Health {
+    /// Returns this node's report to the other members.
+    fn health(&self) -> Health {
         let is_behind = self.monitoring.observer.is_catching_up
             || self.rebuilds_indexes()
             || self.capacity.stalls.is_behind()
@@ -460,27 +459,25 @@ impl Node {
         let (now, timing) = (self.monitoring.observer.turn_at(), &self.setup.timing);
         let cannot_commit =
             self.raft().leads().is_some() && self.monitoring.is_leader_overdue(now, timing);
-        let knows_all_conditions = self.cluster.shares_protocol(to, REPORTS_DAMAGE);
         let condition = if self.stopping.draining.is_some() {
             Condition::Stopping
         } else if self.capacity.disk.space.fullness >= Fullness::Full {
             Condition::DiskFull
         } else if self.capacity.stalls.is_stalled() {
             Condition::DiskStalled
-        } else if self.raft().has_diverged() && knows_all_conditions {
+        } else if self.raft().has_diverged() {
             Condition::Diverged
-        } else if self.damage.needs_repair() && knows_all_conditions {
+        } else if self.damage.needs_repair() {
             Condition::Damaged
-        } else if cannot_commit && knows_all_conditions {
+        } else if cannot_commit {
             Condition::CannotCommit
-        } else if is_behind || self.damage.needs_repair() || self.raft().has_diverged() {
+        } else if is_behind {
             Condition::CatchingUp
         } else {
             Condition::Healthy
         };
         let peers: Votes = self.members.peers().collect();
-        let is_understood = self.cluster.shares_protocol(to, REPORTS_CHECKPOINTS);
-        let checkpoint = if is_understood { self.checkpoint.activity() } else { Activity::Idle };
+        let checkpoint = self.checkpoint.activity();
         Health { condition, checkpoint, unreached: peers.without(self.peers.in_reach()) }
     }
 }

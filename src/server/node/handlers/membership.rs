@@ -11,7 +11,7 @@ use crate::{
     membership::Request,
     monitoring::problems::size,
     peers::{Peer, Service},
-    placement::{HAS_PLACEMENT, Placement},
+    placement::Placement,
     preference::Rival,
 };
 use base::{
@@ -559,9 +559,9 @@ impl Node {
 /// The members' zones and priorities, and the hand-over to a preferred member.
 impl Node {
     /// Sends this node's placement to a caller, before the welcome.
-    pub(crate) fn introduce_placement(&mut self, link: LinkId, caller: NodeId) {
+    pub(crate) fn introduce_placement(&mut self, link: LinkId) {
         let frame = self.directory.placements.frame(self.members.me(), self.replica.incarnation());
-        if let Some(frame) = frame.filter(|_| self.cluster.shares_protocol(caller, HAS_PLACEMENT)) {
+        if let Some(frame) = frame {
             self.links.send(link, &frame);
         }
     }
@@ -573,11 +573,7 @@ impl Node {
             return;
         }
         let frame = self.directory.placements.frame(me, incarnation);
-        for peer in self
-            .peers
-            .iter_mut()
-            .filter(|peer| self.cluster.shares_protocol(peer.id, HAS_PLACEMENT))
-        {
+        for peer in self.peers.iter_mut() {
             frame.iter().for_each(|frame| peer.say(frame));
         }
     }

@@ -14,7 +14,6 @@ use crate::{
 use base::{
     limits::RequestLimits,
     probe::{Mutant, planted},
-    protocol::Protocol,
     record::NodeId,
     time::{Instant, Millis, Now},
 };
@@ -35,8 +34,6 @@ const WORK_MIN_PART: u64 = 64;
 /// A client is read at least this many bytes at a time, or the limit divided by [`READ_MIN_PART`] if that is less.
 const READ_MIN: u64 = 4096;
 const READ_MIN_PART: u64 = 512;
-/// The first version of the protocol that has [`Frame::Memory`].
-const REPORTS_MEMORY: Protocol = Protocol(21);
 
 /// The methods that drivers and simulations call.
 impl Node {
@@ -97,15 +94,13 @@ impl Node {
     pub(crate) fn report_memory(&mut self) {
         let (budget, peers) = (&mut self.capacity.budget, &mut self.peers);
         budget.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
-        if budget.limit() == 0 || self.cluster.own_protocol() < REPORTS_MEMORY {
+        if budget.limit() == 0 {
             return;
         }
         let (MemoryReport { limit, unlisted, ceiling }, free) = (budget.report(), budget.free());
         budget.reported_free = free;
         for peer in peers.iter_mut() {
-            if self.cluster.protocol_of(peer.id) >= Some(REPORTS_MEMORY) {
-                peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
-            }
+            peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
         }
     }
 

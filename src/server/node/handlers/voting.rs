@@ -14,7 +14,7 @@ use leaderless::Stream;
 use log::{Batch, Entry, Seq};
 use net::wire::Frame;
 use raft::DataLoss;
-use strong::{COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, Participant};
+use strong::Participant;
 
 /// The cluster's inputs and outputs.
 impl Node {
@@ -32,10 +32,6 @@ impl Node {
             peer.voted = known.is_some_and(cluster::Peer::voted_at_hello);
             peer.is_outdated = self.cluster.is_outdated(peer.id);
         }
-        let compares_terms = |id: &NodeId| self.cluster.shares_protocol(*id, COMPARES_TERMS);
-        self.strong.set_comparing_members(self.members.peers().filter(compares_terms).collect());
-        let leases = |id: &NodeId| self.cluster.shares_protocol(*id, FOLLOWER_LEASES);
-        self.strong.set_leasing_members(self.members.peers().filter(leases).collect());
         self.replica.set_known_losses(self.cluster.known_losses());
         while let Some(output) = self.cluster.poll_output() {
             self.on_cluster_output(now, output);
@@ -212,10 +208,6 @@ impl Node {
         self.strong.handle_gap();
     }
 
-    fn can_merge_logs(&self) -> bool {
-        self.members.peers().all(|id| self.cluster.shares_protocol(id, MERGES_LOGS))
-    }
-
     /// Whether the members have merged their damaged logs, and this node has not yet received the result from a leader.
     #[inline]
     pub(crate) fn awaits_merged_log(&self) -> bool {
@@ -226,7 +218,7 @@ impl Node {
     pub(crate) fn maybe_join_repair(&mut self, now: Now) {
         let is_outdated = self.awaits_merged_log() && self.cluster.is_merge_outdated();
         let must_merge = is_outdated || self.cluster.blocks_repair();
-        if must_merge && self.strong.finds_no_leader() && self.can_merge_logs() {
+        if must_merge && self.strong.finds_no_leader() {
             if is_outdated {
                 tracing::warn!(
                     "a member has to recover again before the election, so the repair starts over"
@@ -245,7 +237,7 @@ impl Node {
     /// Merges the members' damaged logs while a disaster recovery start waits. Called before the turn of the strong
     /// databases.
     pub(crate) fn merge_logs(&mut self, now: Now) {
-        if !self.cluster.merges_logs() || !self.can_merge_logs() {
+        if !self.cluster.merges_logs() {
             self.cluster.set_logs(Logs::Unmerged);
             return self.strong.end_merge();
         }

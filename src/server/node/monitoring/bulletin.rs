@@ -1,10 +1,9 @@
-//! What nodes tell each other for the status page (`docs/reference/monitoring.md#the-status-page`). No decision of a
-//! node depends on it.
+//! What nodes tell each other for the status page (`docs/reference/monitoring.md#the-status-page`). A bulletin
+//! also shows that another shard is too old. No other decision of a node depends on it.
 
 use super::histogram::Histogram;
 use base::{
     members::{MEMBERS_MAX, MemberAddress},
-    protocol::Protocol,
     record::NodeId,
 };
 use data::command::parameters::ZONE_SIZE_MAX;
@@ -13,8 +12,6 @@ use net::encoding::{Body, Counted, Encoding, Fields, Plain, Repeated, Utf8, skip
 /// Maximum number of problems that a node reports, and maximum bytes of the text of each.
 pub(crate) const PROBLEMS_MAX: usize = 8;
 pub(crate) const TEXT_SIZE_MAX: usize = 1024;
-/// The first version of the protocol that has [`Details`].
-pub(crate) const HAS_DETAILS: Protocol = Protocol(21);
 /// Precedes an optional field. The field after that one begins with a size, which is never this large.
 const MARKER: u16 = u16::MAX;
 
@@ -30,7 +27,7 @@ net::messages! {
     /// The load and the health of one node.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(crate) struct Vitals {
-        /// `None` if the node, the receiver or a node between them has an earlier protocol than [`HAS_DETAILS`].
+        /// `None` from a node that is too old, or from one of protocol 21 that does not know the receiver's protocol.
         pub(crate) details: Option<Details> as Marked,
         pub(crate) address: MemberAddress,
         /// The address of its HTTP port, if that port is open to those who can reach `address`.
@@ -87,13 +84,9 @@ impl Bulletin {
         self.nodes.iter().filter_map(|vitals| vitals.details.as_ref()?.zone.as_ref())
     }
 
-    /// Returns the bulletin as nodes before [`HAS_DETAILS`] can read it.
-    pub(crate) fn without_details(&self) -> Self {
-        let mut bulletin = self.clone();
-        for vitals in &mut bulletin.nodes {
-            vitals.details = None;
-        }
-        bulletin
+    /// Whether not even the sender has reported its details.
+    pub(crate) fn lacks_details(&self) -> bool {
+        !self.nodes.is_empty() && self.nodes.iter().all(|vitals| vitals.details.is_none())
     }
 }
 

@@ -4,12 +4,9 @@
 //! report is healthy and reaches all others.
 
 use crate::{checkpoint::Activity, wire::Frame};
-use base::{members::Votes, protocol::Protocol, time::Instant};
+use base::{members::Votes, time::Instant};
 
-/// The first protocol that has [`Condition::Damaged`] and the conditions after it.
-pub(crate) const REPORTS_DAMAGE: Protocol = Protocol(21);
-/// The first protocol that has [`Health::checkpoint`]. It takes the upper half of the condition's byte.
-pub(crate) const REPORTS_CHECKPOINTS: Protocol = Protocol(21);
+/// [`Health::checkpoint`] takes the upper half of the condition's byte.
 const CHECKPOINT_SHIFT: u32 = 4;
 
 /// A member's ability to store writes. The discriminants are part of the peer protocol.

@@ -51,7 +51,7 @@ pub(crate) struct Peer {
     pub(crate) votes: bool,
     /// Whether the peer was a voting member when it sent the hello on its current link.
     pub(crate) voted: bool,
-    /// Whether the peer ran a release before Raft when it was last heard from.
+    /// Whether the peer ran a release that is too old when it was last heard from.
     pub(crate) is_outdated: bool,
     /// Whether the configuration allows the peer to lead.
     is_candidate: bool,

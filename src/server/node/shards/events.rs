@@ -233,6 +233,7 @@ impl Shards {
             strong.committed_shard_state().is_some_and(|own| own.assignment.cluster == cluster);
 
         match question {
+            Question::Details => {}
             Question::Keepalive => self.greet_origin(origin, is_own),
             Question::Ping => self.origins.on_ping(origin),
             Question::Invite { id: ShardId::FIRST, assignment } => {
@@ -259,7 +260,6 @@ impl Shards {
             Question::Kill { id, options } => {
                 self.kill_mail.push(KillMail::Question { origin, id, options: options.into() });
             }
-            Question::Details => self.origins.on_details_wanted(origin),
             Question::Levels(question) => self.mail.push(Mail::Question(origin, question)),
             Question::Libraries => self.library_sync.on_question(origin),
             Question::Gone { number } => strong.handle_relayed_cancel(origin, number, tables),
@@ -326,11 +326,7 @@ impl Shards {
             }
             Answer::Catalog(_) => {}
             Answer::Bulletin(bulletin) => {
-                // The serving node does not know this node's protocol, so it sends details only when asked.
-                if bulletin.nodes.iter().all(|vitals| vitals.details.is_none()) {
-                    shard_link.ask(&Question::Details);
-                }
-                shard_link.zones = bulletin.zones().cloned().collect();
+                shard_link.on_bulletin(&bulletin);
                 self.bulletins.insert(shard, bulletin);
             }
             Answer::Keepalive => {

@@ -12,6 +12,7 @@ use crate::{monitoring::bulletin::Bulletin, numbering::Proposal};
 use base::{
     limits::RequestLimits,
     members::MemberAddress,
+    protocol::Protocol,
     record::Version,
     shards::{Holding, ShardId, TargetAssignment},
 };
@@ -27,6 +28,9 @@ pub(super) const LONG_SIZE: usize = 64 * 1024;
 /// The bit of [`Reach::missed`] that is set unless [`Role::is_outdated`]. So a 64th member is never reported as
 /// unreachable.
 const IS_SUPPORTED: u64 = 1 << 63;
+/// The first protocol that sets [`IS_SUPPORTED`]. A node of this version is too old as well, but only its bulletins
+/// show that.
+pub(super) const HAS_SUPPORT_BIT: Protocol = Protocol(20);
 
 net::messages! {
     /// A message from an origin. If it names a term, only the leader of that term accepts it.
@@ -39,10 +43,10 @@ net::messages! {
         60 Crossings(count: CrossSlotCount),
         /// Unblocks the blocking command with this number.
         4 EndWait { number: u64 },
-        /// The first question once the origin knows that it has reached the intended shard. An origin that omits it
-        /// runs a release that is too old.
+        /// Sent once the origin knows that it has reached the intended shard. An origin that omits it runs a release
+        /// that is too old.
         5 [u64::MAX] Keepalive,
-        /// Asks for bulletins with details. A node of protocol 20 reads this as `Gone` for a batch that does not exist.
+        /// Precedes `Keepalive`. A node of protocol 21 sends the details of its bulletins only to origins that ask.
         5 [u64::MAX - 1] Details,
         /// Cancels the batch with this number, because its replies are not needed.
         5 Gone { number: u64 },
@@ -139,7 +143,7 @@ net::messages! {
         pub(super) rollback: Option<Rollback> as Omitted,
         /// The members that the node can't reach. See [`WithTrailer`].
         pub(super) reach: Reach as Omitted,
-        /// Whether a member has a protocol before version 20. See [`IS_SUPPORTED`].
+        /// Whether the node runs a release that is too old. See [`IS_SUPPORTED`].
         pub(super) is_outdated: bool as Omitted,
     }
 

@@ -1,7 +1,7 @@
 //! The links that nodes of any shard (*origins*) have dialed to this node, and what each origin has been sent.
 
 use super::message::{Answer, Role, State};
-use crate::{LinkId, monitoring::bulletin::Bulletin};
+use crate::LinkId;
 use base::{
     limits::Timing,
     members::{MEMBERS_MAX, MemberAddress},
@@ -47,8 +47,6 @@ pub(super) struct AcceptedLink {
     has_holding: bool,
     /// Whether the origin is of this cluster, and has sent `Question::Keepalive`.
     pub(super) is_greeted: bool,
-    /// Whether the origin has sent `Question::Details`.
-    wants_details: bool,
 }
 
 impl Origins {
@@ -93,7 +91,6 @@ impl Origins {
                 address,
                 has_holding: false,
                 is_greeted: false,
-                wants_details: false,
             },
         );
         self.pinged.push(origin);
@@ -107,12 +104,6 @@ impl Origins {
     pub(super) fn on_greeted(&mut self, origin: OriginId) {
         if let Some(accepted) = self.all.get_mut(&origin) {
             accepted.is_greeted = true;
-        }
-    }
-
-    pub(super) fn on_details_wanted(&mut self, origin: OriginId) {
-        if let Some(accepted) = self.all.get_mut(&origin) {
-            accepted.wants_details = true;
         }
     }
 
@@ -141,17 +132,6 @@ impl Origins {
     /// Sends an answer to the origins that know which shard they have reached.
     pub(super) fn send_to_greeted(&mut self, answer: &Answer) {
         for accepted in self.all.values_mut().filter(|accepted| accepted.is_greeted) {
-            accepted.link.send(|out| answer.encode(out));
-            self.written.push(accepted.id);
-        }
-    }
-
-    /// Sends a bulletin to the same origins, with its details to those that have asked for them.
-    pub(super) fn send_bulletin(&mut self, bulletin: Bulletin) {
-        let short = Answer::Bulletin(bulletin.without_details());
-        let whole = Answer::Bulletin(bulletin);
-        for accepted in self.all.values_mut().filter(|accepted| accepted.is_greeted) {
-            let answer = if accepted.wants_details { &whole } else { &short };
             accepted.link.send(|out| answer.encode(out));
             self.written.push(accepted.id);
         }

@@ -8,7 +8,11 @@ use super::{
     message::{LONG_SIZE, Question, Stamps, State},
     rollback_state::Finding,
 };
-use crate::{LinkId, monitoring::bulletin::MemberZone, ports::cluster};
+use crate::{
+    LinkId,
+    monitoring::bulletin::{Bulletin, MemberZone},
+    ports::cluster,
+};
 use base::{
     deadlines::Deadlines,
     limits::Timing,
@@ -46,7 +50,7 @@ pub(super) struct ShardLink {
     /// Why TLS with one of the shard's members has failed, if it has since a leader was last reached.
     pub(super) refusal: Option<String>,
     /// The zones of the members, as of the shard's last bulletin.
-    pub(super) zones: Vec<MemberZone>,
+    zones: Vec<MemberZone>,
     pub(super) finding: Finding,
     pending: BTreeMap<u64, PendingBatch>,
     last_number: u64,
@@ -78,6 +82,8 @@ struct Connection {
     /// Whether the member has named another one as the leader, or is cut off. The link is then closed once `parts`
     /// is 0.
     is_given_up: bool,
+    /// Whether the member's last bulletin had no details, which shows that it speaks protocol 20.
+    is_outdated: bool,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -201,6 +207,13 @@ impl ShardLink {
         self.has_current_holding = true;
     }
 
+    pub(super) fn on_bulletin(&mut self, bulletin: &Bulletin) {
+        self.zones = bulletin.zones().cloned().collect();
+        if let Some(connection) = self.dialer.connection_mut() {
+            connection.is_outdated = bulletin.lacks_details();
+        }
+    }
+
     pub(super) fn rollback(&self, now: Instant) -> Option<Rollback> {
         self.finding.rollback(now, self.leader.is_some())
     }
@@ -259,6 +272,7 @@ impl ShardLink {
             is_probe,
             parts: 0,
             is_given_up: false,
+            is_outdated: false,
         });
         self.link_mut()
     }
@@ -326,7 +340,7 @@ impl ShardLink {
     pub(super) fn on_state(
         &mut self,
         now: Instant,
-        state: State,
+        mut state: State,
         (is_known, joins): (bool, bool),
         timing: &Timing,
     ) {
@@ -337,8 +351,11 @@ impl ShardLink {
             return self.disconnect(now, Millis(0));
         }
         if is_known && !connection.is_known {
+            // In this order, no bulletin of protocol 21 lacks its details.
+            connection.link.send(|out| Question::Details.encode(out));
             connection.link.send(|out| Question::Keepalive.encode(out));
         }
+        state.role.is_outdated |= connection.is_outdated;
         (connection.awaits_since, connection.has_state, connection.is_known) =
             (None, true, is_known);
         let hosts = state.role.hosts.filter(|_| is_known);

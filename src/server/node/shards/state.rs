@@ -5,7 +5,7 @@ use super::{
     cluster_ports::ClusterPorts,
     levels::Mail,
     libraries::LibrarySync,
-    message::{Answer, Question, Reach, Role, State},
+    message::{Answer, HAS_SUPPORT_BIT, Question, Reach, Role, State},
     origins::Origins,
     pubsub::{incoming::IncomingStreams, outgoing::OutgoingStreams, tracking::Caches},
     report::{Pace, Report},
@@ -160,7 +160,7 @@ impl LocalStatus<'_> {
                 .map_or(!self.all_are_here, |own| own.is_joining() && !self.all_have_users),
             rollback: strong.rollback(),
             reach: self.reach(),
-            is_outdated: self.protocol < Protocol::OLDEST,
+            is_outdated: self.protocol < HAS_SUPPORT_BIT,
         }
     }
 
@@ -286,7 +286,7 @@ impl Shards {
 
     /// Sends the bulletin of this node's shard to the nodes that have a link to this one.
     pub(crate) fn send_bulletin(&mut self, bulletin: Bulletin) {
-        self.origins.send_bulletin(bulletin);
+        self.origins.send_to_greeted(&Answer::Bulletin(bulletin));
     }
 
     fn report_on<'a>(

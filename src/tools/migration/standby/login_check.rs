@@ -3,12 +3,10 @@
 //! Only a cluster's own nodes have its login to the other. So `promote` and `demote` store a question in its following
 //! state, and its feeder replaces that with the answer.
 
+use base::protocol::Protocol;
 use client::{ConnectOptions, LeaderClient, Nodes, Remote, Retry, Target, Targets, Value};
 use data::store::strong::{Following, POSITION_SIZE_MAX};
-use tool::{
-    Failure,
-    output::{escape_controls, warn},
-};
+use tool::{Failure, output::escape_controls};
 
 use super::{POLL_INTERVAL, everything, find_node, is_same_cluster, open_source};
 use crate::follow::{
@@ -34,8 +32,7 @@ pub(super) fn ask(source: &Nodes, epoch: u64, successor: &[Target]) -> Result<()
     let reply = cluster.request(&["FOLLOW", "SET", &epoch.to_string(), "CHECK", &question])?;
     match reply.error().map(escape_controls) {
         Some(why) if why.starts_with("ERR unknown") => {
-            warn(format_args!("{name} runs an earlier release, which can't check its login"));
-            return Ok(());
+            return Err(Failure::Refused(Protocol::too_old(&name.to_string())));
         }
         Some(why) => return Err(Failure::Remote(format!("{name} refuses the check: {why}"))),
         None => {}

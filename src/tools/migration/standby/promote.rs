@@ -220,9 +220,7 @@ impl Promote {
         let logs = find_node(&own.addresses, &own.options)
             .and_then(|(node, _)| Logs::open(&node.address, &own.options));
         if is_closed {
-            // An earlier release lacks this request, and does not watch.
-            let epoch = shards[0].epoch.to_string();
-            standby.request(&["FOLLOW", "SET", &epoch, "WATCH", IS_STANDBY])?;
+            former_source::set_state(standby, shards[0].epoch, IS_STANDBY)?;
             cut_over.await_small_lag()?;
             Versions::default().raise(&mut cut_over.connect_to_primaries()?, standby)?;
             scripts::copy(&mut node, standby)?;
@@ -412,13 +410,7 @@ fn hand_over(
     let epoch = begun.map_or_else(|| next_epoch(&shards), |shard| shard.epoch).to_string();
     let mut request = vec!["FOLLOW", "START", successor, &epoch, "FENCED"];
     request.extend(ends.iter().map(String::as_str));
-    let reply = source.request(&request)?;
-    if reply.error().is_none() {
-        return Ok(());
-    }
-    // An earlier release lacks FENCED, and makes a new copy.
-    let is_earlier = reply.error().is_some_and(|why| why.starts_with("ERR wrong number"));
-    source.call(if is_earlier { &request[..4] } else { &request }).map(drop)
+    source.call(&request).map(drop)
 }
 
 /// Waits until the feeder has brought over the users and settings. If this program wrote them itself, the feeder could
