@@ -86,9 +86,7 @@ pub use crate::{
     leader::{
         origins::Response, shard_view::ShardView, slow_commands::SlowCommands, writer::Writer,
     },
-    message::{
-        BlockProgress, COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, ReplyList, name_of_message,
-    },
+    message::{BlockProgress, ReplyList, name_of_message},
     post::Post,
     pubsub::{
         backlog::{Backlog, Released, Succession, notes_in},

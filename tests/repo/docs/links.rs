@@ -81,7 +81,6 @@ fn the_table_of_contents_lists_every_page() {
 /// A page names constants instead of repeating their values, as in "`A`, `B` and `C` in `src/file.rs`".
 #[test]
 fn named_constants_exist() {
-    let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let (mut named, mut missing) = (0, Vec::new());
     for path in pages() {
         let text = Vec::from_iter(read(&path).split_whitespace()).join(" ");
@@ -91,7 +90,7 @@ fn named_constants_exist() {
             if !file.starts_with("src/") || Path::new(file).extension() != Some("rs".as_ref()) {
                 continue;
             }
-            let source = read(&home.join(file));
+            let source = read(&home().join(file));
             let is_separator = |c: char| !c.is_alphanumeric() && c != '_';
             let words = BTreeSet::from_iter(source.split(is_separator));
             for pair in parts[..at].rchunks_exact(2) {

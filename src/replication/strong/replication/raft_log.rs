@@ -111,6 +111,7 @@ impl RaftLog {
         };
         let mut raft = Raft::new(members.me(), members.configuration(), config);
         raft.set_lease(timing.lease);
+        raft.set_follower_leases(timing.has_follower_leases);
         Self {
             raft,
             me: members.me(),
@@ -284,13 +285,6 @@ impl RaftLog {
                 "the cluster has gone on from a log that lacks writes which this node has; it takes the leader's copy"
             );
             self.discard_tables();
-        }
-    }
-
-    /// Sets the members whose protocol has [`crate::FOLLOWER_LEASES`].
-    pub const fn set_leasing_members(&mut self, members: Votes) {
-        if self.timing.has_follower_leases {
-            self.raft.set_lease_partners(members);
         }
     }
 

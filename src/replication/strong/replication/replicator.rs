@@ -200,11 +200,6 @@ impl Replicator {
         self.connected
     }
 
-    /// Sets the members that speak [`crate::COMPARES_TERMS`].
-    pub const fn set_comparing_members(&mut self, members: Votes) {
-        self.term_starts.comparing = members;
-    }
-
     pub(crate) fn on_connected(&mut self, member: NodeId) {
         self.connected.add(member);
         self.log.raft.on_connected(member);

@@ -13,15 +13,12 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
-    protocol::Protocol,
     record::NodeId,
     time::{Instant, Millis, Now},
 };
 
 /// How often the shares are computed again while something waits for memory.
 const RETRY: Millis = Millis(10);
-/// The first version of the protocol that has [`Frame::Memory`].
-const REPORTS_MEMORY: Protocol = Protocol(21);
 
 /// The methods that drivers and simulations call.
 impl Node {
@@ -78,15 +75,13 @@ impl Node {
     pub(crate) fn report_memory(&mut self) {
         let (budget, peers) = (&mut self.capacity.budget, &mut self.peers);
         budget.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
-        if budget.limit() == 0 || self.cluster.own_protocol() < REPORTS_MEMORY {
+        if budget.limit() == 0 {
             return;
         }
         let (MemoryReport { limit, unlisted, ceiling }, free) = (budget.report(), budget.free());
         budget.reported_free = free;
         for peer in peers.iter_mut() {
-            if self.cluster.protocol_of(peer.id) >= Some(REPORTS_MEMORY) {
-                peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
-            }
+            peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
         }
     }
 
