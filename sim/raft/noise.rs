@@ -36,7 +36,7 @@ pub fn run(seed: u64) -> Checked {
     let (mut restarted, mut misread) =
         (Raft::new(NodeId(0), configuration, config), Raft::new(NodeId(0), configuration, config));
     raft.set_lease(Millis(pick(rng, &[0, 500])));
-    raft.set_follower_leases(flag(rng));
+    raft.set_follower_leases(pick(rng, &[false, true]));
     for turn in 0..TURNS {
         let now = Instant::ZERO + Millis(40 * turn);
         raft.use_follower_lease(now);
