@@ -91,7 +91,7 @@ pub(crate) struct NodeFlags {
     /// Let the leader read without asking a follower
     ///
     /// The lease is 50ms to 1s, or 0 for none. Reads then assume that no node's clock runs more than 10% fast or slow;
-    /// the clocks need not show the same time. A failover takes at least as long as the lease.
+    /// the clocks need not show the same time. A failover takes about as long as the lease.
     #[arg(long, value_name = "DURATION", default_value_t = 0, value_parser = read_lease)]
     read_lease: u64,
 
