@@ -31,7 +31,6 @@ const OF_OTHERS: &[(&str, &str, &str)] = &[
     ("operate/kubernetes", "Kubernetes", "data-quorate-1 data-quorate-3"),
     ("reference/chart", "Helm and kubectl", "--now --set-file"),
     ("reference/commands", "placeholders in the syntax of CONFIG", "name pattern"),
-    ("reference/data-types", "Redis", "nacked-count"),
     ("reference/diagnosis", "redis-cli", "--keystats"),
     ("reference/packages", "Debian", "systemd-container"),
     ("reference/packages", "Docker and Podman", "--format --volumes"),

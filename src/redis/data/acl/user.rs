@@ -5,15 +5,12 @@ use std::sync::Arc;
 use super::{
     commands::Commands,
     password::PasswordHash,
+    rights::{KeyFilter, Rights},
     rules::{self, InvalidRules, RuleError},
     selector::{Denied, Selector},
 };
 use crate::command::{Spec, spec::Access};
-use crate::{
-    messages::Topic,
-    store::strong::StrongDb,
-    tx::{KeyFilter, Rights},
-};
+use crate::{messages::Topic, store::strong::StrongDb};
 use base::{
     proto::{Args, reply::ReplyWriter},
     record::VALUE_SIZE_MAX,

@@ -52,8 +52,7 @@ mod users;
 mod waiters;
 
 pub use access::{
-    Expired, KeyFilter, Lookups, Mode, NodeInfo, Options, Outcome, Performed, Records, Rights,
-    Stop, Tx,
+    Expired, Lookups, Mode, NodeInfo, Options, Outcome, Performed, Records, Stop, Tx,
 };
 pub use due::Due;
 pub use excerpt::Excerpt;

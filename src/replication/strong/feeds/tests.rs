@@ -1,3 +1,5 @@
+//! What replicas and standbys get from the log.
+
 use super::Feeds;
 use crate::{standbys::tail::LogPosition, testing::Member};
 use net::LinkId;

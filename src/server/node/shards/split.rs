@@ -11,10 +11,11 @@ use base::{
     time::Clock,
 };
 use data::{
+    acl::Rights,
     command::{Spec, op::Answer, search::client},
     search::{self, Part},
     store::strong::Tables,
-    tx::{Requests, Rights, parse_reply},
+    tx::{Requests, parse_reply},
 };
 
 const UNREADABLE: &str = "ERR the reply of a shard can't be read";

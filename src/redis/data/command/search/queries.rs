@@ -5,13 +5,14 @@
 
 use super::{documents, rights, waiting};
 use crate::{
+    acl::{KeyFilter, Rights},
     command::{
         error::CommandError::{self, Fixed},
         parse::{Checked, word},
         run::words::Done,
         spec::Spec,
     },
-    tx::{KeyFilter, Rights, Tx},
+    tx::Tx,
 };
 use base::{
     meter::Meter,

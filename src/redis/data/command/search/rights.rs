@@ -8,8 +8,9 @@
 //! Each command asks while it runs, about the definition that it then uses.
 
 use crate::{
+    acl::KeyFilter,
     command::{error::CommandError::Fixed, parse::Checked, spec::Spec},
-    tx::{KeyFilter, Tx},
+    tx::Tx,
 };
 use base::{
     probe::{Mutant, planted},

@@ -3,15 +3,12 @@
 use std::sync::Arc;
 
 use crate::{
-    acl::Review,
+    acl::{Review, Rights},
     audit::Signature,
     store::strong::StrongDb,
     tx::requests::{Context, Extent},
 };
-use base::{
-    proto::{Args, Style},
-    shards::SlotSet,
-};
+use base::{proto::Style, shards::SlotSet};
 
 /// The sender of a batch. The default is the node itself, which may do everything.
 #[derive(Clone, Default)]
@@ -68,25 +65,6 @@ impl<'a> Caller<'a> {
     pub(crate) fn may_use(&self, db: StrongDb) -> bool {
         self.rights().is_none_or(|rights| rights.may_use(db))
     }
-}
-
-/// Tells whether a key is allowed.
-pub type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
-
-/// The permissions of a request's user, for the checks that depend on more than the request's arguments.
-pub trait Rights {
-    /// Returns a filter for the keys that a request may read, although it names none.
-    fn readable_keys(&self, db: StrongDb, request: Args<'_>) -> KeyFilter;
-    /// Whether this request may read every possible key that begins with one of `prefixes`.
-    fn reads_prefixes(&self, db: StrongDb, request: Args<'_>, prefixes: &[Vec<u8>]) -> bool;
-    /// Whether this request may both read and write all those keys.
-    fn updates_prefixes(&self, db: StrongDb, request: Args<'_>, prefixes: &[Vec<u8>]) -> bool;
-    /// Returns a hash of the user's name and permissions.
-    fn fingerprint(&self) -> u64;
-    fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
-    fn may_use(&self, db: StrongDb) -> bool;
-    /// Whether this request may read keys that it does not name.
-    fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool;
 }
 
 #[cfg(test)]

@@ -35,7 +35,6 @@ mod request_state;
 mod shards;
 
 pub(super) use caller::Caller;
-pub use caller::{KeyFilter, Rights};
 pub use options::{Mode, NodeInfo, Options};
 pub use outcome::{Expired, Lookups, Outcome};
 pub(super) use records::RecordAccess;

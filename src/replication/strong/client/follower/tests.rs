@@ -1,3 +1,5 @@
+//! A follower finds the replies to its forwarded requests in the log.
+
 use super::FollowerReads;
 use crate::{
     client::session::Class,

@@ -1,3 +1,5 @@
+//! Where a batch runs, by its class and the state of its node.
+
 use super::Plan;
 use crate::{
     client::session::Class,

@@ -1,3 +1,5 @@
+//! The accounting and the deadlines of sessions.
+
 use crate::{
     client::session::{Attempt, Outcome},
     testing::{CLIENT, Member, TIMEOUT, sessions_with},

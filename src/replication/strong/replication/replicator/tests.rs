@@ -1,3 +1,5 @@
+//! The replay of the disk, and snapshots from the leader.
+
 use super::Replicator;
 use crate::{format::parts::Head, testing::Member};
 use base::time::Instant;
