@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use base::time::Now;
-use data::store::strong::Tables;
+use data::store::strong::{Tables, unfold};
 use log::{Batch, Entry, Loss};
 use node::{
     Append, CheckpointPart, Found, Node,
@@ -181,7 +181,7 @@ impl MemoryLog {
             };
             let Ok(mut image) = BackupWriter::begin(version, &mut write);
             for (db, record) in tables.keys.records() {
-                tables.keys.unfold(db, record, |change| {
+                unfold(&tables.keys, db, record, |change| {
                     let Ok(()) = image.push(change, &mut write);
                 });
             }

@@ -19,7 +19,7 @@ fn memory(stage: &Stage, node: usize) -> u64 {
 }
 
 fn is_behind(stage: &Stage, node: usize) -> bool {
-    stage.cluster.node(node).is_some_and(|node| node.tables().indexes().is_behind())
+    stage.cluster.node(node).is_some_and(|node| node.tables().indexes.is_behind())
 }
 
 fn set_limit(stage: &mut Stage, memory_max: u64) {
@@ -169,7 +169,7 @@ fn a_transaction_whose_own_index_does_not_fit_is_undone() {
 fn the_memory_of_deleted_documents_is_given_up_when_others_need_it() {
     let mut stage = Stage::new(1, 1);
     let spare = |stage: &Stage| {
-        stage.cluster.node(0).expect("it runs").tables().indexes().all[0].contents.spare()
+        stage.cluster.node(0).expect("it runs").tables().indexes.all[0].contents.spare()
     };
     stage.ask(0, &format!("FT.CREATE i SCHEMA {};{}", fields(8, "TAG"), tagged(0, 1000)));
     assert_eq!(stage.ask(0, &format!("HSET d1 t x;DEL d0;{COUNT}")), ":1 :1 :1");

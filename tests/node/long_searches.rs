@@ -29,7 +29,7 @@ fn filled(shards: usize) -> Stage {
 
 fn is_searching(stage: &Stage) -> bool {
     let mut nodes = (0..stage.cluster.len()).filter_map(|node| stage.cluster.node(node));
-    nodes.any(|node| node.tables().indexes().searches.running() > 0)
+    nodes.any(|node| node.tables().indexes.searches.running() > 0)
 }
 
 /// Sends a search, and returns its client once it has paused.
@@ -99,7 +99,7 @@ fn many_searches_take_turns_and_leave_nothing_behind() {
         assert_eq!(stage.heard(client), ":300 :1 sum 3000 :1 sum 3000");
     }
     let tables = stage.cluster.node(leader).unwrap().tables();
-    assert!(tables.overhead() == 0 && !tables.indexes().has_work());
+    assert!(tables.overhead() == 0 && !tables.indexes.has_work());
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn lift_limits(world: &mut World<'_>) -> Result<(), Failure> {
     let is_unready = |index: &LocalIndex| index.is_behind() || index.has_failed();
     loop {
         let unready = members(world).into_iter().find_map(|(id, node)| {
-            Some((id, node.tables().indexes().all.iter().find(|index| is_unready(index))?))
+            Some((id, node.tables().indexes.all.iter().find(|index| is_unready(index))?))
         });
         let Some((id, index)) = unready else { return Ok(()) };
         if world.net.now_us > until_us {

@@ -37,7 +37,7 @@ pub(super) fn check(world: &World<'_>) -> Result<(), Failure> {
 
 /// Returns `None` unless the node's index is up to date.
 fn answers(node: &Node) -> Option<Vec<Vec<u8>>> {
-    let indexes = Some(node.tables().indexes()).filter(|indexes| !indexes.has_work())?;
+    let indexes = Some(&node.tables().indexes).filter(|indexes| !indexes.has_work())?;
     let index = indexes.get(EMBEDDINGS.as_bytes()).filter(|index| !index.has_failed())?;
     let (meter, mut requests) = (Meter::unlimited(), Stored::default());
     for revision in 0..QUERIES {

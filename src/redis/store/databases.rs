@@ -44,10 +44,8 @@ impl<'a> Databases<'a> {
 
     /// Returns the number of keys whose value has an expiry time, even if that has passed.
     pub fn expiring(self, db: Db) -> u64 {
-        let strong = StrongDb::all()
-            .filter(|_| db == Db::STRONG)
-            .map(|db| self.strong.keys.counts(db).expiring);
-        self.store.expiring(db) + strong.sum::<u64>()
+        let strong = StrongDb::all().map(|db| self.strong.keys.counts(db).expiring);
+        self.store.expiring(db) + if db == Db::STRONG { strong.sum() } else { 0 }
     }
 
     /// Returns the size of all records, tombstones included, as a checkpoint stores them.

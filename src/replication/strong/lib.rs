@@ -10,7 +10,7 @@
 //!
 //! ```text
 //!   Sessions::submit, Engine::handle_frame       requests, and messages of other members
-//!   Disk::on_written                             completions of the disk
+//!   Replicator::on_written                       completions of the disk
 //!   Engine::end_turn                             runs requests, appends and applies entries, and ends attempts
 //!   Sessions::poll_finished, Post::poll_frames   replies, and messages for other members
 //!   Replicator::poll_write                       records for the disk

@@ -153,8 +153,7 @@ impl Member {
         });
         if self.replicator.has_unwritten() {
             self.replicator.poll_write(None, usize::MAX, u64::MAX, &mut self.disk);
-            let Replicator { disk, log, .. } = &mut self.replicator;
-            disk.on_written(self.now.mono, log, &mut self.rng);
+            self.replicator.on_written(self.now.mono, &mut self.rng);
         }
         while let Some((_, message)) = self.replicator.log.raft.poll_message() {
             let (from, raft) = (self.log().me, &mut other.replicator.log.raft);

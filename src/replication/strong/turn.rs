@@ -124,7 +124,7 @@ impl Budget {
     }
 
     pub(crate) const fn is_spent_for_indexes(self, tables: &Tables) -> bool {
-        self.size >= INDEXED_SIZE_PER_TURN && tables.indexes().has_work()
+        self.size >= INDEXED_SIZE_PER_TURN && tables.indexes.has_work()
     }
 
     pub(crate) const fn is_spent(self, lua: &lua::Engine) -> bool {

@@ -153,12 +153,8 @@ impl Node {
             Origin::Dialed(route) => match (target_of(route), &mut self.shards) {
                 (Target::Member(peer), _) => self.open_dialed(now, link, peer),
                 (Target::Shard(shard), Some(shards)) => {
-                    shards.on_dialed(
-                        now.mono,
-                        link,
-                        shard,
-                        self.members.address(self.members.me()),
-                    );
+                    let address = self.members.address(self.members.me());
+                    shards.on_dialed(now.mono, link, shard, address);
                 }
                 (Target::Shard(_), None) => self.actions.push_back(Action::Close(link)),
             },
@@ -272,10 +268,8 @@ impl Node {
     #[inline]
     pub fn output(&mut self, link: LinkId) -> [&[u8]; 3] {
         if self.links.peer(link).is_none() {
-            return match (
-                &self.sentinel,
-                self.shards.as_deref_mut().filter(|shards| shards.has(link)),
-            ) {
+            let shards = self.shards.as_deref_mut().filter(|shards| shards.has(link));
+            return match (&self.sentinel, shards) {
                 (Some(sentinel), _) if sentinel.has(link) => [sentinel.output(link), &[], &[]],
                 (_, Some(shards)) => [shards.poll_output(link), &[], &[]],
                 _ => self.clients.output(link),

@@ -105,8 +105,8 @@ pub trait Storage {
     /// See [`Action::SaveIncarnation`].
     fn save_incarnation(&mut self, _: u64) {}
 
-    /// Saves the commands from [`Node::poll_unmerged`], and waits for the disk. If that fails, the disk accepts no more
-    /// batches.
+    /// Saves the commands that would recreate the records which the node has discarded, and waits for the disk. If that
+    /// fails, the disk accepts no more batches.
     fn save_unmerged(&mut self, _commands: &[u8]) {}
 
     /// See [`Action::SaveConfiguration`].
@@ -137,7 +137,8 @@ where
     S: Storage + ?Sized,
 {
     node.end_inputs(now);
-    if let Some(commands) = node.poll_unmerged() {
+    // The discarded records must be on disk before the next batch for the log is taken.
+    if let Some(commands) = node.gc.poll_unmerged() {
         storage.save_unmerged(&commands);
     }
     while storage.is_idle()
@@ -153,10 +154,10 @@ where
         storage.write_checkpoint(part);
         storage.set_checkpoint_behind(node.is_checkpoint_behind());
     }
-    if node.poll_log_read().is_some_and(|read| !storage.read_log(read)) {
+    if node.strong.poll_log_read().is_some_and(|read| !storage.read_log(read)) {
         node.handle_log_read(Ok(log::Chunk::default()));
     }
-    while node.poll_fetch().is_some_and(|fetch| !storage.fetch(fetch)) {
+    while node.clients.fetches.poll().is_some_and(|fetch| !storage.fetch(fetch)) {
         node.handle_fetched(&Err("this node has no files".to_owned()));
     }
     if node.poll_recovered() {
@@ -171,7 +172,7 @@ where
             Action::Close(link) => transport.close(link),
             Action::Dial(target) => {
                 if let Target::Shard(shard) = target
-                    && let Some(address) = node.address_of_shard(shard)
+                    && let Some(address) = node.shards.as_ref().and_then(|it| it.address(shard))
                 {
                     transport.set_route(route_of(target), address);
                 }
@@ -181,7 +182,10 @@ where
             Action::HangUp(link) => transport.hang_up(link),
             Action::Interrupt(member, interrupt) => transport.interrupt(member, interrupt),
             Action::SetMembers => transport.set_members(node.members()),
-            Action::SetShards => transport.set_shards(node.members_of_shards()),
+            Action::SetShards => {
+                let members = node.shards.iter().flat_map(|shards| shards.members());
+                transport.set_shards(members.cloned().collect());
+            }
             Action::SaveFormat(format) => storage.save_format(format),
             Action::SaveIncarnation => storage.save_incarnation(node.incarnation()),
             Action::SaveConfiguration => storage.save_configuration(node.configuration()),

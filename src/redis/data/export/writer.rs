@@ -101,8 +101,8 @@ impl RdbWriter {
             tables.old_values.discard_key(key);
         }
         if self.large.is_none()
-            && let Some(key) =
-                self.snapshot.and_then(|id| tables.old_values.snapshot(id).take_shared())
+            && let Some(id) = self.snapshot
+            && let Some(key) = tables.old_values.snapshot(id).take_shared()
         {
             self.large = Some((key, KeyCursor::START));
         }

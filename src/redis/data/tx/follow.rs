@@ -184,7 +184,7 @@ impl Batch<'_, '_> {
         while !payload.is_empty() {
             let (some, mut size) = (resp::pipeline(payload, PREFETCH_MAX, &limits, workspace), 0);
             let keys = some.clone().filter_map(|(args, _)| args.get(1));
-            self.tx.prefetch(keys, &mut Prefetched::new());
+            self.tx.peek_tables().keys.prefetch_in(self.tx.db, keys, &mut Prefetched::new());
             for (args, consumed) in some {
                 self.step(args)?;
                 size += consumed;

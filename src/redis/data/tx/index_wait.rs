@@ -37,7 +37,7 @@ fn source_of<'a>(
 fn seems_to_search_unfinished_index(source: &[u8], args: Args<'_>, tables: &Tables) -> bool {
     let is_named =
         |name: &[u8]| args.iter().any(|word| word == name) || memmem::find(source, name).is_some();
-    if !tables.indexes().unfinished_names().any(is_named) {
+    if !tables.indexes.unfinished_names().any(is_named) {
         return false;
     }
     let source = source.to_ascii_lowercase();

@@ -87,7 +87,7 @@ pub(super) fn end_request(tx: &mut Tx<'_>) {
 /// Returns the bytes of the data without their indexes, which follow a change later and have a budget of their own.
 #[inline]
 fn data_size(tx: &Tx<'_>) -> usize {
-    (tx.peek_tables().memory() - tx.peek_tables().indexes().memory()) as usize
+    (tx.peek_tables().memory() - tx.peek_tables().indexes.memory()) as usize
 }
 
 /// Whether a command is one of the writes that are allowed while memory is short.

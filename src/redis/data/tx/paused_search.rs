@@ -17,7 +17,7 @@ impl PausedSearch {
     pub fn is_running(&self, at: usize, tables: &Tables) -> Option<bool> {
         let paused = self.0.borrow();
         let (_, ticket) = paused.as_ref().filter(|(own, _)| *own == at)?;
-        Some(tables.indexes().searches.is_running(ticket))
+        Some(tables.indexes.searches.is_running(ticket))
     }
 
     pub(super) fn set(&self, at: usize, ticket: Ticket) {

@@ -90,7 +90,7 @@ impl Requests {
             if at >= end {
                 break Stop::Done;
             }
-            tx.prefetch((at..end).map(|at| self.likely_key(at)), keys);
+            tx.peek_tables().keys.prefetch_in(tx.db, (at..end).map(|at| self.likely_key(at)), keys);
             if keys.len() > 1 && (at..at + keys.len()).any(|at| is_by_member(self.called(at))) {
                 let all = (at..).zip(keys.iter()).filter(|(at, _)| is_by_member(self.called(*at)));
                 let requests = all.map(|(at, key)| (self.called(at), self.args(at), *key));
@@ -378,7 +378,7 @@ impl Requests {
     ) -> Result<(), Failure> {
         let (changes, size) = (tx.changes.len(), reply.size());
         tx.follow_definitions();
-        tx.request.nesting = Some(Nesting::new(tx.peek_tables().indexes().next_number()));
+        tx.request.nesting = Some(Nesting::new(tx.peek_tables().indexes.next_number()));
         lua.begin_request(tx.options.limits, tx.meter.deadline());
         let mut judge = Judge::begin(self, at, tx.peek_tables().keys.slots(), tx.is_sharded);
         let outcome = match self.called(at) {

@@ -155,8 +155,8 @@ impl ScriptCalls<'_, '_> {
         if tx.caller.speaks_cluster && lists_keys(called) {
             return Ok(());
         }
-        if let Some(shard_state) = tx.peek_tables().metadata.shard_state().filter(|_| tx.is_sharded)
-        {
+        let shard_state = tx.peek_tables().metadata.shard_state();
+        if let Some(shard_state) = shard_state.filter(|_| tx.is_sharded) {
             let named = tx.request.slot.map_or(Route::Anywhere, Route::Slot);
             if named.with_keys((called, request), shard_state.holding.owners.slots()) != named {
                 return Err(String::from(if lists_keys(called) { ALL_SHARDS } else { OTHER_SLOT }));
@@ -226,12 +226,8 @@ impl Commands for ScriptCalls<'_, '_> {
             self.judge.on_call((called, request));
         }
         let (work, heap) = (self.tx.outcome.work, lua::heap_size());
-        let outcome = self
-            .tx
-            .meter
-            .allocate(heap)
-            .map_err(|_| lua::abort())
-            .and_then(|()| self.execute((called, function), request, is_resp3));
+        let allocated = self.tx.meter.allocate(heap).map_err(|_| lua::abort());
+        let outcome = allocated.and_then(|()| self.execute((called, function), request, is_resp3));
         let tx = &mut *self.tx;
         if let Some(reader) = self.reader {
             tx.track(reader, called, request);

@@ -130,8 +130,8 @@ pub(super) fn change(args: Args<'_>, tx: &mut Tx<'_>, reply: &mut ReplyWriter<'_
 /// Returns the error for request `at` if its changed user may not make it.
 #[cold]
 pub(super) fn denial(requests: &Requests, at: usize, tx: &Tx<'_>) -> Option<String> {
-    match requests.context.credentials.review(|stamp| tx.peek_tables().metadata.users_after(stamp))
-    {
+    let metadata = &tx.peek_tables().metadata;
+    match requests.context.credentials.review(|stamp| metadata.users_after(stamp)) {
         Review::Changed(user) => check_rules(requests, at, &user).err(),
         Review::Revoked => Some(REVOKED.into()),
         Review::Unchanged => None,

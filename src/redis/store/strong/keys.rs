@@ -8,22 +8,18 @@ use arrayvec::ArrayVec;
 use slab::Slab;
 
 use super::{
-    change::{Change, StrongDb},
-    collection::{Collection, CollectionHeader, Storage, tree_of},
+    change::StrongDb,
+    collection::{Collection, CollectionHeader, Storage},
     database::{Counts, Database, EXPIRED_COST, Found, Totals},
     deletions::Deletions,
     header::KeyHeader,
-    large::PendingLargeChanges,
-    patch::Patch,
     quiet::QuietEdits,
-    unfold::Unfolding,
     whole::{SharedKey, WholeKey},
 };
 use crate::{
     cursor::PageCursor,
     garbage::Garbage,
     key::{Key, PREFETCH_MAX},
-    large::Large,
     sequence::{Pack, Prefetch, Sequence, Tree},
     table::Table,
 };
@@ -31,7 +27,7 @@ use base::{
     buffer::Shared,
     probe::{Mutant, planted},
     record::{
-        Encoded, Record, Version,
+        Db, Encoded, Record, Version,
         fields::{Body, Fields},
     },
 };
@@ -42,11 +38,11 @@ pub struct Keys {
     bindings: [Binding; StrongDb::STORED_COUNT],
     /// The sums over all bound databases.
     totals: Totals,
-    deletions: Deletions,
+    pub(super) deletions: Deletions,
     quiet_edits: QuietEdits,
     slots: u32,
     /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
-    seed: u64,
+    pub(super) seed: u64,
 }
 
 /// Maps a database number to the `Database` that holds its records, and says when that mapping last changed.
@@ -91,6 +87,18 @@ impl Watch {
 /// What a change gives a record besides its value: (version, expiry time).
 pub(super) type Stamp = (Version, Option<u64>);
 
+/// Returns the record of a key in a strong database.
+#[inline(always)]
+pub const fn record<'a>(
+    key: Key<'a>,
+    stamp: Stamp,
+    value: &'a [u8],
+    is_collection: bool,
+) -> Record<'a> {
+    let (key, (version, expires_at_ms)) = (key.bytes, stamp);
+    Record { db: Db::STRONG, key, version, expires_at_ms, value: Some(value), is_collection }
+}
+
 /// What an edit needs to know about a collection. Valid only until the next change.
 #[derive(Clone, Copy, Debug)]
 pub struct EditTarget {
@@ -112,10 +120,6 @@ impl Keys {
         });
         let (totals, deletions, quiet_edits) = Default::default();
         Self { databases, bindings, totals, deletions, quiet_edits, slots, seed }
-    }
-
-    pub(super) const fn seed(&self) -> u64 {
-        self.seed
     }
 
     #[must_use]
@@ -193,16 +197,6 @@ impl Keys {
         Some(SharedKey::new(db, current, database.share(found)))
     }
 
-    /// Passes changes of bounded size to `show` that rebuild one key. `record` is the key's current record.
-    pub fn unfold(&self, db: StrongDb, record: Record<'_>, mut show: impl FnMut(Change<'_>)) {
-        let Some(number) = tree_of(&record) else { return show(Change::Put { db, record }) };
-        let key = self.shared_key(db, record.key).expect("the record is current");
-        let mut unfolding = Unfolding::new(key, number);
-        while !unfolding.is_done() {
-            unfolding.step(usize::MAX, &mut PendingLargeChanges::nothing(), &mut show);
-        }
-    }
-
     /// Whether the record at `found` has an allocation of its own.
     pub fn is_large(&self, db: StrongDb, found: Found) -> bool {
         self.database(db).large(found).is_some()
@@ -276,21 +270,6 @@ impl Keys {
             hashed.iter().for_each(|key| database.prefetch_bucket(*key));
             hashed.iter().for_each(|key| database.prefetch_record(*key));
         }
-    }
-
-    /// Prefetches the places of the edits among `changes`. `keys` are the keys of the changes that have one.
-    pub(super) fn prefetch_edits(&self, changes: &[Change<'_>], keys: &[Key<'_>]) {
-        let (mut prefetch, mut last, mut edited) = (Prefetch::default(), None, None);
-        for (change, key) in changes.iter().filter(|change| change.key().is_some()).zip(keys) {
-            let Change::Edit { db, steps, .. } = *change else { continue };
-            if last.replace((db, key.hash())) != Some((db, key.hash())) {
-                edited = self.large_tree(db, *key).map(|(_, tree)| (tree, tree.len()));
-            }
-            if let Some((tree, len)) = &mut edited {
-                prefetch.add_edit(tree, len, steps);
-            }
-        }
-        prefetch.load();
     }
 
     #[must_use]
@@ -428,44 +407,6 @@ impl Keys {
         database.encoded(found).bytes()
     }
 
-    pub(super) fn put_large(
-        &mut self,
-        db: StrongDb,
-        key: Key<'_>,
-        found: Option<Found>,
-        record: &Large,
-    ) {
-        let hashing = (self.slots, self.seed);
-        self.change(db, |database| database.put_large(key, found, record, hashing));
-    }
-
-    pub(super) fn patch(&mut self, db: StrongDb, key: Key<'_>, found: Found, patch: &Patch<'_>) {
-        self.change(db, |database| database.patch(key, found, patch));
-    }
-
-    /// See [`Database::renew`].
-    #[inline(always)]
-    pub(super) fn renew(
-        &mut self,
-        db: StrongDb,
-        found: Found,
-        version: Version,
-        sizes: (u64, u64),
-    ) {
-        self.change(db, |database| database.renew(found, version, sizes));
-    }
-
-    #[inline]
-    pub(super) fn remove(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
-        let seed = self.seed;
-        self.change(db, |database| database.remove(key, found, seed));
-    }
-
-    /// See [`Database::move_back`].
-    pub(super) fn move_back(&mut self, db: StrongDb, key: Key<'_>, to: (u64, usize)) {
-        self.change(db, |database| database.move_back(key, to));
-    }
-
     /// Passes to `found` about `most` keys that are due at `wall_ms`. Returns whether no others are.
     pub(super) fn sweep(
         &mut self,
@@ -483,7 +424,7 @@ impl Keys {
     }
 
     #[inline(always)]
-    fn change(&mut self, db: StrongDb, change: impl FnOnce(&mut Database)) {
+    pub(super) fn change(&mut self, db: StrongDb, change: impl FnOnce(&mut Database)) {
         let database = &mut self.databases[self.bindings[db.index()].slab_key];
         self.totals.subtract(&database.counts);
         change(database);
@@ -592,11 +533,6 @@ impl Keys {
         self.quiet_edits.note((db.number(), key), (from, to));
     }
 
-    #[inline]
-    pub(super) fn on_deleted(&mut self, db: StrongDb, key: Key<'_>, version: Version) {
-        self.deletions.note((db.number(), key), version, self.slots);
-    }
-
     /// The keys of a slot that comes back to this shard are in different buckets than before.
     pub(super) fn on_slot_gained(&mut self, slot: u32, version: Version) {
         self.bindings.iter().for_each(|it| self.databases[it.slab_key].void_cursors(slot));
@@ -625,7 +561,6 @@ impl Keys {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use base::record::Db;
 
     pub(in crate::strong) const DB: StrongDb = StrongDb::FIRST;
 
@@ -649,7 +584,8 @@ pub(super) mod tests {
         let (first, last) = (string(b"a", b"short", 1), string(b"a", &[7; 5000], 3));
         [first, string(b"b", b"", 2), last].into_iter().for_each(|record| put(&mut keys, record));
         let key = keys.key(b"b");
-        keys.remove(DB, key, keys.find(DB, key).unwrap());
+        let found = keys.find(DB, key).unwrap();
+        keys.change(DB, |database| database.remove(key, found, 1));
         let totals = keys.totals();
         assert_eq!((totals.keys, totals.stored_bytes), (1, last.encoded_size() as u64));
         assert_eq!(totals.resident_bytes, totals.stored_bytes + crate::RECORD_COST as u64);
@@ -687,7 +623,7 @@ pub(super) mod tests {
         put(&mut keys, string(b"a", b"v", 2));
         assert_eq!(has_changed(&keys), [true, false]);
         keys.on_quiet_edit(DB, key, one, two);
-        keys.on_deleted(DB, absent, three);
+        keys.deletions.note((DB.number(), absent), three, 4);
         assert_eq!(has_changed(&keys), [false, true]);
         keys.on_undone(two);
         assert_eq!(has_changed(&keys), [false, false]);

@@ -156,7 +156,7 @@ fn undo_keeps_a_large_element_without_a_copy() {
         edit.push(&[b"after"]);
         apply(&mut tables, &edit);
         tables.check();
-        assert!(tables.overhead() < 1000 && tables.skipped() == 0, "{}", tables.overhead());
+        assert!(tables.overhead() < 1000 && tables.skipped == 0, "{}", tables.overhead());
         tables.undo_to(savepoint);
         assert_eq!((second(&tables), tables.digest()), (place, digest));
         tables.check();

@@ -74,6 +74,18 @@ impl Metadata {
         self.shard_state.as_ref()
     }
 
+    /// Returns the version of the change that set the shard state, or `Version::NONE` if there is none.
+    #[inline]
+    pub fn shard_state_version(&self) -> Version {
+        self.shard_state.as_ref().map_or(Version::NONE, |(version, _)| *version)
+    }
+
+    /// Whether this shard serves a slot. A cluster without shards serves all.
+    #[inline]
+    pub fn serves(&self, slot: u32) -> bool {
+        self.shard_state().is_none_or(|own| own.serves(slot))
+    }
+
     /// Returns the shard state, if this shard is one of several.
     #[inline]
     #[must_use]

@@ -76,7 +76,7 @@ pub use indexes::{
     Answer, ChangedKeys, Ended, Host, IndexLimits, IndexState, Indexes, LocalIndex, Pace, Scan,
     Searches, Slice, Ticket,
 };
-pub use keys::{EditTarget, Keys, Prefetched, Watch};
+pub use keys::{EditTarget, Keys, Prefetched, Watch, record};
 pub use large::LargeChange;
 pub use libraries::{
     LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX, Libraries, Library, LibraryFunction, ScriptFlags,
@@ -86,6 +86,7 @@ pub use note_kind::NoteKind;
 pub use old_values::OldValues;
 pub use snapshot::{Snapshot, SnapshotId};
 pub use tables::{Savepoint, Tables};
+pub use unfold::unfold;
 pub use users::LoggedUsers;
 pub use whole::{SharedKey, SharedValue, WholeKey};
 

@@ -34,15 +34,10 @@ impl OldValues {
         &mut self.snapshots[id.0]
     }
 
+    /// Returns the number of bytes that snapshots hold, or `None` if none is open.
     #[must_use]
-    pub fn has_snapshots(&self) -> bool {
-        !self.snapshots.is_empty()
-    }
-
-    /// Returns the number of bytes that snapshots hold.
-    #[must_use]
-    pub fn saved_size(&self) -> usize {
-        self.snapshots.iter().map(|(_, snapshot)| snapshot.memory()).sum()
+    pub fn saved_size(&self) -> Option<usize> {
+        self.snapshots.iter().map(|(_, snapshot)| snapshot.memory()).reduce(|sum, size| sum + size)
     }
 
     /// Drops a value. A tree is freed incrementally.
@@ -105,11 +100,8 @@ impl OldValues {
                 CollectionHeader::of(&database.encoded(found).record())
         {
             let tree = keys.trees_mut(keys.slab_key(db)).remove(number);
-            return self.retire_tree(
-                db,
-                keys.database(db).encoded(found).bytes(),
-                SharedValue::Tree(head, tree),
-            );
+            let record = keys.database(db).encoded(found).bytes();
+            return self.retire_tree(db, record, SharedValue::Tree(head, tree));
         }
         let Some(undo) = self.recording() else { return };
         let Some(found) = found else { return undo.note(db, key.bytes, None) };
@@ -121,7 +113,6 @@ impl OldValues {
             _ => undo.note(db, key.bytes, Some(database.encoded(found).bytes())),
         }
     }
-
     fn retire_tree(&mut self, db: StrongDb, record: &[u8], tree: SharedValue) {
         match self.recording() {
             Some(undo) => undo.keep(db, record, Kept::Value(tree)),
@@ -166,12 +157,12 @@ mod tests {
         let id = SnapshotId(old.snapshots.insert(snapshot));
         old.on_change(&keys, DB, key, keys.find(DB, key).unwrap());
         put(&mut keys, string(b"a", b"new", 2));
-        assert!(old.saved_size() >= before.encoded_size());
+        assert!(old.saved_size() >= Some(before.encoded_size()));
         let mut shown = 0;
         assert!(old.snapshot(id).read(&mut keys, &mut Default::default(), usize::MAX, |change| {
             assert_eq!(change, Change::Put { db: DB, record: before });
             shown += 1;
         }));
-        assert_eq!((shown, old.saved_size()), (1, 0));
+        assert_eq!((shown, old.saved_size()), (1, Some(0)));
     }
 }

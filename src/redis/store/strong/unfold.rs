@@ -4,7 +4,9 @@
 use slab::Slab;
 
 use super::{
-    change::{Base, Change},
+    change::{Base, Change, StrongDb},
+    collection::tree_of,
+    keys::Keys,
     large::{LargeChange, PendingLargeChanges},
     whole::{SharedKey, SharedValue},
 };
@@ -93,6 +95,16 @@ impl Unfolding {
         }
         show(change(edit.steps()));
         empty_size + edit.steps().0.len()
+    }
+}
+
+/// Passes changes of bounded size to `show` that rebuild one key. `record` is the key's current record.
+pub fn unfold(keys: &Keys, db: StrongDb, record: Record<'_>, mut show: impl FnMut(Change<'_>)) {
+    let Some(number) = tree_of(&record) else { return show(Change::Put { db, record }) };
+    let key = keys.shared_key(db, record.key).expect("the record is current");
+    let mut unfolding = Unfolding::new(key, number);
+    while !unfolding.is_done() {
+        unfolding.step(usize::MAX, &mut PendingLargeChanges::nothing(), &mut show);
     }
 }
 

@@ -162,11 +162,8 @@ fn advance(
             session.attempt = Attempt::Over(Outcome::Answered);
         }
         Attempt::Logged(Position { term, .. }) | Attempt::Sent { term, .. } => {
-            let later = if planted(Mutant::RetriesUncommitted) {
-                raft.term()
-            } else {
-                log.committed().term
-            };
+            let is_hasty = planted(Mutant::RetriesUncommitted);
+            let later = if is_hasty { raft.term() } else { log.committed().term };
             if term < later && log.is_whole() {
                 retry(session);
             }

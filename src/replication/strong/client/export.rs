@@ -102,10 +102,7 @@ fn answer(session: &mut Session, running: usize, log: &mut RaftLog, tables: &mut
         Ok(Export::Snapshot { slots: Some([first, last]) }) if session.export.is_none() => {
             let (snapshot, shard_state) = begin(first.into()..u32::from(last) + 1, log, tables);
             session.export = Some(snapshot);
-            reply.bulk(
-                &shard_state
-                    .map_or_else(Vec::new, |shard_state| without_users(&shard_state).encode()),
-            );
+            reply.bulk(&shard_state.map_or_else(Vec::new, |own| without_users(&own).encode()));
         }
         Ok(_) => {
             let snapshot = session.export.get_or_insert_with(|| begin(0..all, log, tables).0);
@@ -132,7 +129,7 @@ fn begin(
     log: &mut RaftLog,
     tables: &mut Tables,
 ) -> (SnapshotWriter, Option<Arc<ShardState>>) {
-    let version = log.committed_version().max(log.floor(log.committed().term));
+    let version = log.committed_version().max(log.import().floor(log.committed().term));
     let (slices, shard_state) = log.begin_snapshot_of(slots, tables);
     (SnapshotWriter::for_backup(version, slices), shard_state)
 }

@@ -50,10 +50,8 @@ impl FollowerReads {
         if !(is_read && log.raft.use_follower_lease(turn.now.mono) && log.has_all_keys()) {
             return false;
         }
-        let Some(in_flight) = self.leased.in_flight(&log.raft, log.committed().index, turn.tables)
-        else {
-            return false;
-        };
+        let in_flight = self.leased.in_flight(&log.raft, log.committed().index, turn.tables);
+        let Some(in_flight) = in_flight else { return false };
         let in_flight = Some(in_flight).filter(|changes| !changes.is_empty(turn.tables));
         let reads_all = matches!(class, Class::Keys | Class::Scan | Class::Search);
         if (reads_all && in_flight.is_some())

@@ -11,6 +11,7 @@ use crate::{
     post::Post,
     replication::raft_log::RaftLog,
     request_id::RequestId,
+    shard::state::Shard,
 };
 use base::{
     probe::{Hook, Mutant, planted, reached},
@@ -98,12 +99,8 @@ impl Sessions {
         log: &RaftLog,
         post: &mut Post,
     ) {
-        let Some(&Session {
-            attempt: Attempt::Sent { term, number }, ref batches, ref block, ..
-        }) = self.get(client)
-        else {
-            return;
-        };
+        let Some(Session { attempt, batches, block, .. }) = self.get(client) else { return };
+        let Attempt::Sent { term, number } = *attempt else { return };
         let Some(batch) = batches.front().filter(|_| term == log.raft.term()) else { return };
         let (incarnation, wait) =
             (log.incarnation, block.as_ref().map(|block| block.to_wire(log.now)));
@@ -124,11 +121,8 @@ impl Sessions {
     pub(crate) fn on_replies(&mut self, number: u64, replies: Replies, now: Instant) -> bool {
         let Some(client) = self.sent.get(&number).copied() else { return true };
         let Some(session) = self.get_mut(client) else { return false };
-        if session
-            .batches
-            .front()
-            .is_none_or(|batch| batch.first + replies.len() > batch.requests.len())
-        {
+        let Some(batch) = session.batches.front() else { return false };
+        if batch.first + replies.len() > batch.requests.len() {
             return false;
         }
         session.replies = replies;
@@ -185,17 +179,18 @@ impl Sessions {
 /// To the router of a cluster with shards.
 impl Sessions {
     /// Hands the first batch of a client to the router, unless this shard serves it. Returns false if it runs here.
-    /// `is_unverified` means that this shard serves nothing (S11).
     pub(crate) fn route(
         &mut self,
         client: LinkId,
         leads: bool,
-        is_unverified: bool,
+        log: &RaftLog,
         tables: &Tables,
     ) -> bool {
         let Some(session) = self.get_mut(client) else { return false };
         let Some(batch) = session.batches.front() else { return false };
         if !session.is_routed {
+            // This shard then serves nothing (S11).
+            let is_unverified = Shard::is_unverified(log, tables);
             // RECORDS and SNAPSHOT read this node's own tables, so they can't be routed. They wait until this shard
             // serves again.
             if is_unverified && batch.class == Class::Export {
@@ -215,17 +210,6 @@ impl Sessions {
         session.attempt = Attempt::Routed;
         self.routed.push_back(client);
         true
-    }
-
-    /// Returns the next client whose routed attempt has started, or who is to be unblocked.
-    #[inline]
-    pub fn poll_routed(&mut self) -> Option<LinkId> {
-        self.routed.pop_front()
-    }
-
-    #[inline]
-    pub fn has_routed(&self) -> bool {
-        !self.routed.is_empty()
     }
 
     /// Returns the slot of a client's last request, which is a batch of its own.
@@ -293,10 +277,8 @@ fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: 
 /// Whether the first request spans several shards, including this one.
 #[cold]
 fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
-    let Some(shard_state) = tables.metadata.sharded().filter(|_| !planted(Mutant::SplitsPastFence))
-    else {
-        return false;
-    };
+    let shard_state = tables.metadata.sharded().filter(|_| !planted(Mutant::SplitsPastFence));
+    let Some(shard_state) = shard_state else { return false };
     match requests.route(*first, tables.keys.slots()) {
         Route::Every | Route::Libraries => true,
         Route::Split => {

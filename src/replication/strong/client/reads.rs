@@ -26,19 +26,6 @@ pub(crate) fn needs_listing(batch: &Batch, tables: &Tables, limits: &Limits) -> 
             > limits.reply_slice() / KEY_COST
 }
 
-/// Runs the batch in `mode`. If this node `leads` a term, the replies then wait for the commit of what they have read.
-pub(crate) fn read<'s>(
-    session: &'s mut Session,
-    turn: &mut Turn<'_>,
-    mode: Mode,
-    leads: Option<Term>,
-    lua: &mut lua::Engine,
-    limits: &Limits,
-) -> &'s Replies {
-    read_around(session, turn, (mode, leads), None, lua, limits);
-    &session.replies
-}
-
 /// Runs the batch at a follower that has reached its read index, or holds a lease and has yet to apply `in_flight`.
 /// Returns false if one of those changes affects the first request, which then has not run.
 pub(crate) fn read_at_follower(
@@ -48,7 +35,7 @@ pub(crate) fn read_at_follower(
     lua: &mut lua::Engine,
     limits: &Limits,
 ) -> bool {
-    let has_run = read_around(session, turn, (Mode::Follower, None), in_flight, lua, limits);
+    let has_run = read(session, turn, (Mode::Follower, None), in_flight, lua, limits);
     if has_run {
         session.last_read = Some((session.moment, turn.tables.version()))
             .filter(|_| matches!(session.attempt, Attempt::Over(_)));
@@ -56,7 +43,9 @@ pub(crate) fn read_at_follower(
     has_run
 }
 
-fn read_around(
+/// Runs the batch in `mode`. If this node `leads` a term, the replies then wait for the commit of what they have read.
+/// Returns false if one of the changes `in_flight` affects the first request.
+pub(crate) fn read(
     session: &mut Session,
     turn: &mut Turn<'_>,
     (mode, leads): (Mode, Option<Term>),
@@ -140,7 +129,8 @@ pub(crate) fn read_committed(
     let limits = log.limits;
     log.with_committed(turn.tables, |tables| {
         let turn = &mut Turn { tables, rng: turn.rng, ..*turn };
-        budget.add(read(session, turn, Mode::Copy, None, lua, &limits), 0);
+        read(session, turn, (Mode::Copy, None), None, lua, &limits);
+        budget.add(&session.replies, 0);
     });
 }
 
@@ -163,10 +153,8 @@ pub(crate) fn list_committed(session: &mut Session, turn: &mut Turn<'_>, log: &m
 
 /// Runs one step of KEYS.
 pub(super) fn continue_listing(session: &mut Session, turn: &mut Turn<'_>) {
-    let (Attempt::Listing(listing), Some(batch)) = (&mut session.attempt, session.batches.front())
-    else {
-        return;
-    };
+    let Attempt::Listing(listing) = &mut session.attempt else { return };
+    let Some(batch) = session.batches.front() else { return };
     let limits = (&Meter::new(&turn.limits, turn.clock, None), turn.limits.reply_size_max);
     let mut watch = Stopwatch::start(turn.clock);
     let request = (&batch.requests, batch.first);
@@ -182,13 +170,13 @@ pub(super) fn continue_listing(session: &mut Session, turn: &mut Turn<'_>) {
 
 /// Answers a batch of PUBSUB commands from `own`, the subscriptions of this node's clients. Cluster clients sum the
 /// replies of all nodes.
-pub(crate) fn count_subscribers<'s>(
-    session: &'s mut Session,
+pub(crate) fn count_subscribers(
+    session: &mut Session,
     turn: &mut Turn<'_>,
     own: &Audience,
     lua: &mut lua::Engine,
     limits: &Limits,
-) -> &'s Replies {
+) {
     let batch = session.batches.front().expect("it has an attempt");
     let options = Options::new(Mode::Keyless, turn.now.wall_ms);
     let options = Options { audience: Some(own), clock: turn.clock, ..options };
@@ -198,5 +186,4 @@ pub(crate) fn count_subscribers<'s>(
         replies.size() < limits.output_pause
     });
     session.attempt = Attempt::Over(Outcome::Answered);
-    &session.replies
 }

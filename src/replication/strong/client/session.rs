@@ -439,14 +439,14 @@ impl Session {
         if let Some(is_running) = requests.search.is_running(*first, tables) {
             return is_running;
         }
-        self.index_endings == Some(tables.indexes().endings())
+        self.index_endings == Some(tables.indexes.endings())
             || (*first..requests.len()).any(|at| awaits_index(requests, at, tables))
     }
 
     /// Keeps a script that has computed the name of such an index from running again in each turn.
     #[cold]
     pub(crate) fn on_stopped_by_index(&mut self, tables: &Tables) {
-        self.index_endings = Some(tables.indexes().endings());
+        self.index_endings = Some(tables.indexes.endings());
     }
 
     /// Whether the first batch can be tried on a follower's tables, after a read index (L5).

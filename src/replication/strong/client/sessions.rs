@@ -31,8 +31,9 @@ pub struct Sessions {
     pub(super) sent: BTreeMap<u64, LinkId>,
     /// The number of the last forwarded attempt.
     pub(super) last_number: u64,
-    /// The sessions that were handed to the shard router, which has not looked at them yet.
-    pub(crate) routed: VecDeque<LinkId>,
+    /// The sessions that were handed to the shard router, which has not looked at them yet. Also those of them
+    /// that are to be unblocked.
+    pub routed: VecDeque<LinkId>,
     /// The sessions whose command is blocked at the leader, numbered in the order in which they blocked. They are in
     /// none of the lists above.
     blocked: BTreeMap<LinkId, u64>,
@@ -252,11 +253,8 @@ impl Sessions {
         {
             self.blocked.remove(&client);
             self.size += if session.counts() { session.size } else { 0 };
-            session
-                .batches
-                .iter_mut()
-                .flat_map(|batch| &mut batch.places)
-                .for_each(|place| place.since = now);
+            let places = session.batches.iter_mut().flat_map(|batch| &mut batch.places);
+            places.for_each(|place| place.since = now);
             if matches!(session.attempt, Attempt::Blocked) {
                 session.restart();
             }
@@ -273,12 +271,8 @@ impl Sessions {
         let is_own = |client: &LinkId| {
             self.get(*client).is_some_and(|of| !matches!(of.attempt, Attempt::Routed))
         };
-        let mut all = Vec::from_iter(
-            self.blocked
-                .iter()
-                .filter(|(client, _)| is_own(client))
-                .map(|(client, at)| (*at, *client)),
-        );
+        let own = self.blocked.iter().filter(|(client, _)| is_own(client));
+        let mut all = Vec::from_iter(own.map(|(client, at)| (*at, *client)));
         all.sort_unstable();
         for (_, client) in all {
             self.unblock(client, now);
@@ -294,14 +288,8 @@ impl Sessions {
 
     /// Returns the error in the accounting of request bytes, which should be 0.
     pub fn miscounted(&self) -> usize {
-        self.size.abs_diff(
-            self.all
-                .iter()
-                .flatten()
-                .filter(|session| session.counts())
-                .map(|session| session.size)
-                .sum(),
-        )
+        let counted = self.all.iter().flatten().filter(|session| session.counts());
+        self.size.abs_diff(counted.map(|session| session.size).sum())
     }
 
     /// Returns the bytes of the requests that wait for something other than their client.
@@ -332,13 +320,13 @@ impl Sessions {
         if log.is_serving() { 0 } else { self.queued.len() }
     }
 
-    pub(crate) fn queued(&self) -> impl ExactSizeIterator<Item = LinkId> {
-        self.queued.iter().copied()
+    pub(crate) fn queued_count(&self) -> usize {
+        self.queued.len()
     }
 
     /// Returns the first batch of each session that can start an attempt.
     pub(crate) fn queued_batches(&self) -> impl Iterator<Item = &Batch> {
-        self.queued().filter_map(|client| self.get(client)?.batches.front().map(Box::as_ref))
+        self.queued.iter().filter_map(|client| self.get(*client)?.batches.front().map(Box::as_ref))
     }
 
     /// Removes and returns the next session that can start an attempt.
@@ -357,18 +345,16 @@ impl Sessions {
                 session.is_running = false;
                 return false;
             }
-            let number = if let Attempt::Sent { term, number } = session.attempt {
-                Some((term, number))
-            } else {
-                None
+            let sent = match session.attempt {
+                Attempt::Sent { term, number } => Some((term, number)),
+                _ => None,
             };
             let was_running = !matches!(session.attempt, Attempt::Over(_) | Attempt::Waiting);
             if was_running {
                 visit(session);
             }
-            if let Some((term, number)) =
-                number.filter(|_| !matches!(session.attempt, Attempt::Sent { .. }))
-            {
+            let is_still_sent = matches!(session.attempt, Attempt::Sent { .. });
+            if let Some((term, number)) = sent.filter(|_| !is_still_sent) {
                 self.sent.remove(&number);
                 self.abandoned.extend(session.block.as_ref().map(|_| (term, number)));
             }
@@ -395,11 +381,8 @@ impl Sessions {
 
     /// Returns since when the longest-waiting request has been waiting.
     pub(crate) fn oldest(&self) -> Option<Instant> {
-        self.queued
-            .iter()
-            .chain(&self.running)
-            .filter_map(|client| self.get(*client)?.waits_since())
-            .min()
+        let waiting = self.queued.iter().chain(&self.running);
+        waiting.filter_map(|client| self.get(*client)?.waits_since()).min()
     }
 
     /// Whether a write that has arrived up to `until` is unanswered, unless its client is blocked or does not read.
@@ -432,11 +415,9 @@ impl Sessions {
     /// more.
     pub fn on_delivered(&mut self, now: Instant, client: LinkId, is_paused: bool) {
         let Some(session) = self.get_mut(client) else { return };
-        let (Attempt::Over(outcome), Some(batch)) = (&session.attempt, session.batches.front())
-        else {
-            return;
-        };
-        let end = match *outcome {
+        let Attempt::Over(outcome) = session.attempt else { return };
+        let Some(batch) = session.batches.front() else { return };
+        let end = match outcome {
             Outcome::Answered => {
                 session.progress_at = now;
                 batch.first + session.replies.len()
@@ -469,10 +450,8 @@ impl Sessions {
 
     /// Sets whether the client has too much unread output. While it has, its session starts no attempt.
     fn set_paused(&mut self, client: LinkId, is_paused: bool) {
-        let Some(session) = self.get_mut(client).filter(|session| session.is_paused != is_paused)
-        else {
-            return;
-        };
+        let changed = self.get_mut(client).filter(|session| session.is_paused != is_paused);
+        let Some(session) = changed else { return };
         session.is_paused = is_paused;
         // After a pause, the deadline restarts in the next turn.
         session.progress_at = if is_paused { session.progress_at } else { Instant::FAR };

@@ -103,12 +103,6 @@ impl Engine {
         }
     }
 
-    /// Returns true once after this node has handed over the leadership because a failover was requested.
-    #[inline]
-    pub fn poll_handed_over(&mut self) -> bool {
-        std::mem::take(&mut self.has_handed_over)
-    }
-
     /// Records that a disaster recovery start is about to elect a leader.
     pub fn handle_disaster_recovery(&mut self, all_have_what_was_synced: bool) {
         let is_whole = all_have_what_was_synced || planted(Mutant::ServesUnsure);
@@ -180,6 +174,7 @@ impl Engine {
         message: Message<'_>,
     ) -> Result<Notification, &'static str> {
         let (now, own_term) = (turn.now.mono, self.raft().term());
+        let Replicator { log, merge, snapshots, progress, .. } = &mut self.replicator;
         match message {
             Message::Raft(bytes) => self.on_raft_message(turn, from, bytes)?,
             Message::Forward { term, incarnation, number, is_behind, wait, requests } => {
@@ -203,53 +198,48 @@ impl Engine {
             }
             // These are about requests of an earlier incarnation of this node.
             Message::Replies { incarnation, .. } | Message::Blocked { incarnation, .. }
-                if incarnation != self.log().incarnation => {}
+                if incarnation != log.incarnation => {}
             Message::Blocked { number, saved, .. } => {
                 self.sessions.on_blocked_at_leader(number, saved, own_term)
             }
             Message::Replies { number, replies, .. } => {
                 let replies = decode_replies(replies).ok_or(MALFORMED)?;
-                check(self.sessions.on_replies(number, replies, self.replicator.log.now))?;
+                check(self.sessions.on_replies(number, replies, log.now))?;
             }
             Message::Progress => self.on_progress_report(from, now),
             Message::Suggest(bytes) => {
                 let configuration = Configuration::decode(bytes).ok_or(MALFORMED)?;
-                self.replicator.log.propose_configuration(&configuration);
+                log.propose_configuration(&configuration);
             }
             Message::Transfer { term, to } => self.begin_failover(now, term, to),
             Message::TermStarts { term, starts } => {
                 let starts = TermStarts::decode(starts).ok_or(MALFORMED)?;
-                self.replicator.log.on_term_starts(turn, term, &starts);
+                log.on_term_starts(turn, term, &starts);
             }
             Message::LogReport(report) => {
-                self.replicator.merge.on_report(from, LogReport::decode(report).ok_or(MALFORMED)?)
+                merge.on_report(from, LogReport::decode(report).ok_or(MALFORMED)?)
             }
-            Message::WantEntries { previous, term } => {
-                self.replicator.merge.on_wanted(from, previous, term)
-            }
-            Message::Entries(stored) => self.replicator.merge.on_entries(from, stored.to_vec()),
+            Message::WantEntries { previous, term } => merge.on_wanted(from, previous, term),
+            Message::Entries(stored) => merge.on_entries(from, stored.to_vec()),
             Message::Limit { size, policy } => return Ok(Notification::Limit(size, policy)),
             Message::Used(keys) => return Ok(Notification::Used(keys.to_vec())),
             Message::Subscriptions { incarnation, number, is_whole, counts } => {
                 let is_read =
                     self.feeds.subscriptions.on_counts(from, incarnation, number, is_whole, counts);
-                self.feeds.on_subscriptions_changed(&mut self.replicator.log);
+                self.feeds.on_subscriptions_changed(log);
                 check(is_read)?;
             }
             Message::Snapshot { term, number, part } => {
-                if let Some(head) =
-                    self.replicator.on_snapshot_part(turn, from, term, number, part)?
-                {
+                let head = self.replicator.on_snapshot_part(turn, from, term, number, part)?;
+                if let Some(head) = head {
                     self.begin_snapshot(turn, (from, number), head, part.len() as u64);
                 }
             }
             Message::SnapshotAck { number, size } => {
-                self.replicator.progress.on_step();
-                self.replicator.snapshots.on_acknowledged(from, number, size)
+                progress.on_step();
+                snapshots.on_acknowledged(from, number, size)
             }
-            Message::Declined { number } => {
-                self.replicator.snapshots.on_declined(now, from, number)
-            }
+            Message::Declined { number } => snapshots.on_declined(now, from, number),
         }
         Ok(Notification::Nothing)
     }

@@ -34,7 +34,7 @@ impl Engine {
         if let Some(leader) = &mut self.leader {
             leader.inbox.follow_searches(turn.tables);
         }
-        let queued = self.sessions.queued().len();
+        let queued = self.sessions.queued_count();
         let has_requests = queued > 0 || self.has_remote_jobs();
         if has_requests && !self.log().allowance.holds_attempts {
             self.replicator.snapshots.on_requests(turn.now.mono);
@@ -107,21 +107,18 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(client) else { return };
         let Some(class) = session.begin_attempt(turn.now.mono) else { return };
         let (Replicator { log, post, .. }, lua) = (&mut self.replicator, &mut self.lua);
-        if turn.tables.indexes().has_work() && session.awaits_index(turn.tables) {
+        if turn.tables.indexes.has_work() && session.awaits_index(turn.tables) {
             session.progress_at = turn.now.mono;
             return;
         }
         if class == Class::Own {
             let own = self.feeds.subscriptions.own();
-            return budget.add(count_subscribers(session, turn, own, lua, &log.limits), 0);
+            count_subscribers(session, turn, own, lua, &log.limits);
+            return budget.add(&session.replies, 0);
         }
+        let leads = self.leader.is_some();
         if (session.is_routed || turn.tables.metadata.shard_state().is_some())
-            && self.sessions.route(
-                client,
-                self.leader.is_some(),
-                Shard::is_unverified(log, turn.tables),
-                turn.tables,
-            )
+            && self.sessions.route(client, leads, log, turn.tables)
         {
             return;
         }
@@ -145,12 +142,14 @@ impl Engine {
             Plan::Confirm => return confirm_committed(session, log, turn.tables),
             Plan::Export => return export(session, exports, log, turn.tables),
             Plan::Keyless => {
-                budget.add(read(session, turn, Mode::Keyless, None, lua, &log.limits), 0);
+                read(session, turn, (Mode::Keyless, None), None, lua, &log.limits);
+                budget.add(&session.replies, 0);
             }
             Plan::ListCommitted => return list_committed(session, turn, log),
             Plan::ReadCommitted => read_committed(session, turn, log, lua, budget),
             Plan::ReadCopy => {
-                budget.add(read(session, turn, Mode::Copy, log.raft.leads(), lua, &log.limits), 0);
+                read(session, turn, (Mode::Copy, log.raft.leads()), None, lua, &log.limits);
+                budget.add(&session.replies, 0);
             }
             Plan::Wait => return,
         }

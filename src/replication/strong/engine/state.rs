@@ -52,8 +52,8 @@ pub struct Engine {
     pub(super) wants_turn: bool,
     /// When the search indexes need their next turn.
     indexing_due: Option<Instant>,
-    /// See [`Engine::poll_handed_over`].
-    pub(super) has_handed_over: bool,
+    /// Whether this node has handed over the leadership because a failover was requested. The node resets this.
+    pub has_handed_over: bool,
 }
 
 /// Startup, and the parts.
@@ -227,7 +227,7 @@ impl Engine {
                 && deposed.failover_at.is_some_and(|at| log.now < at + log.timing.request);
             // These searches may have seen uncommitted writes, or have missed those of the next leader.
             if !planted(Mutant::SearchOutlivesTerm) {
-                tables.cancel_searches();
+                tables.indexes.cancel_searches();
             }
             deposed.moves.departures.fail();
             deposed.moves.departures.end(&mut self.shard, tables);

@@ -147,9 +147,7 @@ impl Slices {
 
     /// Leaves out the libraries, which belong to no slot. No slice may have been written yet.
     pub(crate) fn without_libraries(self, tables: &mut Tables) -> Self {
-        self.snapshot
-            .iter()
-            .for_each(|snapshot| tables.old_values.snapshot(*snapshot).omit_libraries());
+        self.snapshot.iter().for_each(|id| tables.old_values.snapshot(*id).omit_libraries());
         self
     }
 
@@ -255,7 +253,7 @@ mod tests {
                 count += 1;
             }
             assert!(joiner.is_empty());
-            assert_eq!((loaded.digest(), loaded.skipped()), (expected, 0), "{overwritten_at}");
+            assert_eq!((loaded.digest(), loaded.skipped), (expected, 0), "{overwritten_at}");
         }
     }
 

@@ -105,9 +105,8 @@ impl Arrival {
     /// Returns the result that ends the attempt before its next step, if there is one. `is_full` means that this node
     /// has no room for more keys.
     pub(super) fn check(&self, is_full: bool, tables: &Tables) -> Option<Progress> {
-        let Some(shard_state) =
-            tables.metadata.sharded().filter(|_| self.slots.end <= tables.keys.slots())
-        else {
+        let exist = self.slots.end <= tables.keys.slots();
+        let Some(shard_state) = tables.metadata.sharded().filter(|_| exist) else {
             return Some(Progress::Refused(Obstacle::Disturbed));
         };
         let known = || shard_state.holding.owners.within(&self.slots).map(|(_, owner)| owner);
@@ -156,20 +155,15 @@ impl Arrival {
                 let at = log.next_position().index;
                 Succession { from: (shard, released), at }.encode(&mut log.entry);
                 let mut shard_state = turn.tables.metadata.shard_state()?.clone();
-                shard_state
-                    .holding
-                    .owners
-                    .set(&self.slots, Owner { shard: shard_state.me, epoch: self.epoch });
+                let owner = Owner { shard: shard_state.me, epoch: self.epoch };
+                shard_state.holding.owners.set(&self.slots, owner);
                 log_shard_state(turn, log, &shard_state);
                 return Some(Progress::Owned);
             }
             Step::Abandon | Step::Begin { .. } | Step::Finish(..) => false,
         };
-        Some(if fits {
-            Progress::Taken(self.imported)
-        } else {
-            Progress::Refused(Obstacle::Misfit)
-        })
+        let misfit = Progress::Refused(Obstacle::Misfit);
+        Some(if fits { Progress::Taken(self.imported) } else { misfit })
     }
 
     /// Imports changes, or a piece of a large one. Returns false at the first change that does not fit.

@@ -230,10 +230,8 @@ impl Departures {
 
     /// Queues the changes to the departing slots from the entries that were committed since the last call.
     pub(crate) fn scan_entries(&mut self, log: &RaftLog, tables: &Tables) {
-        let Some(departure) = self.current.as_mut().filter(|of| of.stage == MoveStage::Copying)
-        else {
-            return;
-        };
+        let copying = self.current.as_mut().filter(|of| of.stage == MoveStage::Copying);
+        let Some(departure) = copying else { return };
         while departure.scanned < log.committed().index {
             departure.scanned = departure.scanned.next();
             let is_whole = match log.raft.entry(departure.scanned).map(|entry| &entry.payload) {
@@ -260,11 +258,8 @@ impl Departures {
     ) {
         let now = turn.now.mono;
         self.refused.retain(|to, _| shard_state.assignment.get(*to).is_some());
-        if let Some(retry_at) =
-            self.refused.values().map(|(_, at)| *at).filter(|at| *at > now).min()
-        {
-            self.wake_at(retry_at);
-        }
+        let retry_at = self.refused.values().map(|(_, at)| *at).filter(|at| *at > now).min();
+        self.due_at = Earliest::of(self.due_at, retry_at);
         let can_take = |to| {
             shard.reachable.contains(&to) && self.refused.get(&to).is_none_or(|(_, at)| *at <= now)
         };
@@ -284,11 +279,9 @@ impl Departures {
         let step =
             Step::Begin { slots: release.slots.clone(), epoch: release.to.epoch, is_released };
         shard.last_attempt += 1;
+        let (snapshot, _) = log.begin_snapshot_of(release.slots.clone(), turn.tables);
         let departure = self.current.insert(Departure {
-            snapshot: log
-                .begin_snapshot_of(release.slots.clone(), turn.tables)
-                .0
-                .without_libraries(turn.tables),
+            snapshot: snapshot.without_libraries(turn.tables),
             release,
             attempt: shard.last_attempt,
             stage: MoveStage::Copying,
@@ -474,14 +467,11 @@ fn next_release(
     tables: &Tables,
     can_take: impl Fn(ShardId) -> bool,
 ) -> Option<Release> {
-    let own =
-        shard_state.holding.owners.runs().filter(|(_, owner)| {
-            owner.shard == shard_state.me && !shard_state.assignment.is_stopped
-        });
+    let ShardState { me, holding, assignment, .. } = shard_state;
+    let own = holding.owners.runs().filter(|(_, it)| it.shard == *me && !assignment.is_stopped);
     for (run, owner) in own {
-        let mut targets = shard_state.assignment.targets.within(&run);
-        if let Some((slots, target)) =
-            targets.find(|(_, to)| to.shard != shard_state.me && can_take(to.shard))
+        let mut targets = assignment.targets.within(&run);
+        if let Some((slots, target)) = targets.find(|(_, to)| to.shard != *me && can_take(to.shard))
         {
             let to = Owner { shard: target.shard, epoch: owner.epoch + 1 };
             return Some(Release { slots: first_slots(slots, tables), to });

@@ -32,18 +32,12 @@ impl Expiry {
         let Some(mode) = log.leader_mode() else { return Expired::default() };
         let (now, mut expired) = (turn.now.mono, Expired::default());
         let is_due = self.due_at.take_if(|at| *at <= now).is_some();
-        if is_due
-            && log.takes_writes()
-            && !turn.is_paused
-            && !turn.tables.metadata.following().is_on()
-        {
+        let follows = || turn.tables.metadata.following().is_on();
+        if is_due && log.takes_writes() && !turn.is_paused && !follows() {
             let mut found = Vec::new();
             let is_done = turn.tables.find_expired(turn.now.wall_ms, RECORDS_PER_TURN, &mut found);
-            let options = Options {
-                waiters: Some(waiters),
-                propagates: log.propagates(),
-                ..turn.options(mode)
-            };
+            let (waiters, propagates) = (Some(waiters), log.propagates());
+            let options = Options { waiters, propagates, ..turn.options(mode) };
             let mut tx = Tx::new(turn.tables, &mut log.entry, turn.rng, options);
             for (db, key) in &found {
                 reached(Hook::ExpiredByLeader);

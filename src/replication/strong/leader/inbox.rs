@@ -71,10 +71,8 @@ impl Inbox {
             self.taken.insert(member, (incarnation, id.number));
         }
         let requests = Requests::decode(bytes, |permissions| self.user(permissions));
-        let Some(mut requests) = requests.filter(|requests| block.is_none() || requests.len() == 1)
-        else {
-            return false;
-        };
+        let requests = requests.filter(|requests| block.is_none() || requests.len() == 1);
+        let Some(mut requests) = requests else { return false };
         if matches!(id.sender, Sender::Origin(_)) {
             requests.count_subscriptions_as_writes();
         }
@@ -140,9 +138,8 @@ impl Inbox {
 
     /// Returns the next reply message whose entry is committed, with its receiver.
     pub(crate) fn poll_reply(&mut self, commit: Index) -> Option<(NodeId, Vec<u8>)> {
-        self.replies
-            .pop_front_if(|(index, ..)| *index <= commit)
-            .map(|(_, to, message)| (to, message))
+        let (_, to, message) = self.replies.pop_front_if(|(index, ..)| *index <= commit)?;
+        Some((to, message))
     }
 
     fn user(&mut self, permissions: &[u8]) -> Option<Arc<User>> {

@@ -68,11 +68,8 @@ impl Job {
             Source::Client(client) => {
                 let session = sessions.get(*client)?;
                 let is_due = matches!(session.attempt, Attempt::Blocked | Attempt::Waiting);
-                session
-                    .batches
-                    .front()
-                    .filter(|_| is_due)
-                    .map(|batch| (&batch.requests, batch.first))
+                let batch = session.batches.front().filter(|_| is_due)?;
+                Some((&batch.requests, batch.first))
             }
             Source::Remote { requests, .. } => Some((requests, 0)),
         }

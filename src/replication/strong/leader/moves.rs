@@ -86,9 +86,8 @@ impl Moves {
         match transfer.step {
             Step::Abandon => drop(self.end_arrivals(is_meant)),
             Step::Begin { slots, epoch, is_released } => {
-                for other in
-                    self.end_arrivals(|other| other.origin == origin || other.overlaps(&slots))
-                {
+                let is_replaced = |old: &Arrival| old.origin == origin || old.overlaps(&slots);
+                for other in self.end_arrivals(is_replaced) {
                     other.report(Progress::Refused(Obstacle::Disturbed), log, origins);
                 }
                 let arrival = Arrival::new(origin, attempt, slots, epoch, is_released, tables);
@@ -150,11 +149,8 @@ impl Moves {
         let (now, mut budget) = (turn.now.mono, log.limits.checkpoint_slice);
         while !self.leftovers.is_empty() && self.throttle.next_clearing() <= now {
             let slot = self.leftovers.start;
-            let is_own = turn
-                .tables
-                .metadata
-                .shard_state()
-                .is_none_or(|own| own.holding.owners.of(slot).shard == own.me);
+            let shard_state = turn.tables.metadata.shard_state();
+            let is_own = shard_state.is_none_or(|own| own.holding.owners.of(slot).shard == own.me);
             let is_arriving = self.arrivals.iter().any(|arrival| arrival.slots.contains(&slot));
             let is_kept = is_own || (is_arriving && !planted(Mutant::ClearsArriving));
             if !is_kept && !log.change_silently(turn, |tx| tx.clear_slot(slot, &mut budget)) {

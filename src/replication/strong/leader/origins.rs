@@ -85,9 +85,8 @@ impl Origins {
     /// Records which keys a relayed batch uses, if eviction needs that.
     pub(crate) fn record_use(&mut self, requests: &Requests) {
         let Some(used) = &mut self.used else { return };
-        for args in
-            (0..requests.len()).flat_map(|at| requests.commands(at).chain([requests.args(at)]))
-        {
+        let commands = |at| requests.commands(at).chain([requests.args(at)]);
+        for args in (0..requests.len()).flat_map(commands) {
             let called = Spec::of(args).ok().filter(|called| called.touches());
             let keys = called.map(|called| called.keys_of(args)).unwrap_or_default();
             used.extend(keys.iter().flat_map(|(key, _)| xxh3_64(key).to_le_bytes()));
@@ -102,11 +101,8 @@ impl Origins {
     /// other leader can commit those requests then.
     pub(crate) fn answer_inquiries(&mut self, log: &RaftLog, logged: &LoggedReplies) {
         for Inquiry { origin, number, since } in std::mem::take(&mut self.inquiries) {
-            let due = if planted(Mutant::AnswersInquiryEarly) {
-                Due::Now
-            } else {
-                Due::all_committed(log)
-            };
+            let is_early = planted(Mutant::AnswersInquiryEarly);
+            let due = if is_early { Due::Now } else { Due::all_committed(log) };
             let replies = logged.find(RequestId::of_origin(origin, number), since);
             self.respond(due, origin, number, replies.map_or(Response::Unknown, Response::Replies));
         }

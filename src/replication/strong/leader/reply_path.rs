@@ -12,7 +12,6 @@ use super::job::{Job, Source};
 use crate::{
     format::notes::Note,
     request_id::{OriginId, RequestId, Sender},
-    turn::Turn,
 };
 use base::{limits::Limits, record::NodeId};
 use data::{
@@ -188,15 +187,6 @@ impl ReplyPath {
     pub(crate) fn log_unblocked(&self, entry: &mut Vec<u8>) {
         if matches!(self, Self::Follower { .. }) {
             Note::Served.encode(entry);
-        }
-    }
-
-    /// Prepares the execution times of a batch for its client's node.
-    #[inline]
-    pub(crate) const fn prepare_timing(&self, replies: &mut Replies, turn: &Turn<'_>) {
-        match self {
-            Self::Client(_) => {}
-            Self::Follower { .. } | Self::Origin { .. } => replies.timing.ran_at = turn.now.mono,
         }
     }
 

@@ -70,7 +70,7 @@ impl Runner<'_> {
             Some(wait) => self.leader.block(job, wait, self.sessions, self.post, turn),
             None => self.leader.inbox.keep_if_searching(job, turn.tables),
         }
-        if self.log.is_entry_full() {
+        if self.log.entry.len() >= ENTRY_SIZE_MAX {
             self.log.propose(turn.tables);
         }
     }
@@ -83,7 +83,7 @@ impl Runner<'_> {
         now: Instant,
         budget: &mut Budget,
     ) -> bool {
-        while !self.log.is_entry_full() && !budget.is_spent(self.lua) {
+        while self.log.entry.len() < ENTRY_SIZE_MAX && !budget.is_spent(self.lua) {
             let Some(job) = self.leader.blocked.poll(now, turn.tables) else { return true };
             budget.add_request();
             if let Some(wait) = self.run_watched(turn, &job, budget) {
@@ -219,7 +219,9 @@ impl Runner<'_> {
     fn return_replies(&mut self, turn: &Turn<'_>, run: Run<'_>, only_saw: Option<Version>) {
         let Run { job, path, mut replies, .. } = run;
         self.slow_commands.note(job, &replies);
-        path.prepare_timing(&mut replies, turn);
+        if !matches!(path, ReplyPath::Client(_)) {
+            replies.timing.ran_at = turn.now.mono;
+        }
         path.log_end(&replies, &mut self.log.entry);
         let at = self.log.next_position();
         match path {
@@ -251,11 +253,8 @@ impl Runner<'_> {
             }
             ReplyPath::Origin { origin, number, last_write, logged } => {
                 let due = only_saw.map_or(Due::Committed(at.index), |saw| {
-                    let round = if planted(Mutant::RelaysUnconfirmed) {
-                        Round(0)
-                    } else {
-                        self.log.raft.confirm()
-                    };
+                    let is_skipped = planted(Mutant::RelaysUnconfirmed);
+                    let round = if is_skipped { Round(0) } else { self.log.raft.confirm() };
                     Due::Confirmed(round, saw)
                 });
                 self.leader.origins.respond(due, origin, number, Response::Replies(replies));

@@ -135,12 +135,8 @@ impl Leader {
     }
 
     /// Tells another node that its command is blocked, and which state the command has saved.
-    fn report_blocked(
-        &mut self,
-        RequestId { sender, number }: RequestId,
-        saved: &[u8],
-        post: &mut Post,
-    ) {
+    fn report_blocked(&mut self, id: RequestId, saved: &[u8], post: &mut Post) {
+        let RequestId { sender, number } = id;
         match sender {
             Sender::Follower { member, incarnation } => {
                 post.send(member, &Message::Blocked { incarnation, number, saved });
@@ -187,11 +183,7 @@ impl Leader {
             self.moves.throttle.on_requests(turn.now.mono);
         }
         self.moves.run(turn, log, shard, &mut self.origins);
-        let has_changed = turn
-            .tables
-            .metadata
-            .logged_shard_state()
-            .is_some_and(|(version, _)| *version != before);
+        let has_changed = turn.tables.metadata.shard_state_version() != before;
         if has_changed {
             self.blocked.on_new_shard_state();
         }

@@ -36,16 +36,8 @@ impl Writer<'_, '_> {
     pub fn evict(&mut self, db: StrongDb, key: &[u8]) -> bool {
         let turn = &mut *self.turn;
         let key = turn.tables.keys.key(key);
-        let is_served = turn
-            .tables
-            .metadata
-            .shard_state()
-            .is_none_or(|shard_state| shard_state.serves(key.slot.0));
-        let (Some(leader), Some(mode), true) =
-            (&mut self.leader, self.log.writing_mode(), is_served)
-        else {
-            return false;
-        };
+        let mode = self.log.writing_mode().filter(|_| turn.tables.metadata.serves(key.slot.0));
+        let (Some(leader), Some(mode)) = (&mut self.leader, mode) else { return false };
         let (waiters, propagates) = (Some(&mut leader.blocked.queues), self.log.propagates());
         let options = Options { waiters, propagates, ..turn.options(mode) };
         let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
@@ -83,14 +75,13 @@ impl Writer<'_, '_> {
         &mut self,
         review: impl FnOnce(Option<&ShardState>, Certainty) -> Option<ShardState>,
     ) {
-        if Shard::has_committed_shard_state(self.log, self.turn.tables)
-            && let Some(shard_state) = review(
-                self.turn.tables.metadata.shard_state(),
-                self.shard.certainty(self.log, self.turn.tables),
-            )
+        let (log, tables) = (&*self.log, &*self.turn.tables);
+        if Shard::has_committed_shard_state(log, tables)
+            && let Some(shard_state) =
+                review(tables.metadata.shard_state(), self.shard.certainty(log, tables))
             && let Some(leader) = &mut self.leader
         {
-            leader.moves.start_over(self.turn.tables.keys.slots());
+            leader.moves.start_over(tables.keys.slots());
             self.propose_shard_state(&shard_state);
         }
     }
@@ -114,9 +105,9 @@ impl Writer<'_, '_> {
 
     fn propose_shard_state(&mut self, shard_state: &ShardState) {
         // The stamp of a joining cluster can't be compared with those of the first shard (S12).
-        let joins =
-            shard_state.me != ShardId::FIRST && self.turn.tables.metadata.shard_state().is_none();
-        let has_libraries = self.turn.tables.metadata.libraries().stamp != Version::NONE;
+        let metadata = &self.turn.tables.metadata;
+        let joins = shard_state.me != ShardId::FIRST && metadata.shard_state().is_none();
+        let has_libraries = metadata.libraries().stamp != Version::NONE;
         if joins && has_libraries && !planted(Mutant::KeepsOwnLibraries) {
             tracing::warn!("this cluster becomes a shard, and drops its own libraries");
             self.log.change_silently(self.turn, |tx| tx.set_libraries(&Libraries::default()));

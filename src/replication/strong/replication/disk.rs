@@ -2,7 +2,10 @@
 
 use std::collections::VecDeque;
 
-use super::{applied::Applied, detached::Detached, raft_log::RaftLog, snapshots::Content};
+use super::{
+    applied::Applied, detached::Detached, raft_log::RaftLog, replicator::Replicator,
+    snapshots::Content,
+};
 use crate::{
     format::{
         parts::{Head, Part, SnapshotReader, SnapshotWriter, load_keys, position_of_backup},
@@ -50,7 +53,7 @@ struct Checkpoint {
     changes: u64,
 }
 
-/// The replay at startup.
+/// The replay at startup, and what the node sets.
 impl Disk {
     /// Replays one part of the checkpoint or the log. Gaps occur only after a repair. A member of a larger cluster then
     /// applies the log before the first gap, and notes which entries follow. A single node applies all that it can.
@@ -100,12 +103,6 @@ impl Disk {
         }
     }
 
-    /// Adopts the backup in this directory, if any, as the cluster's data. Called when the cluster is bootstrapped.
-    pub fn adopt_backup(&mut self, log: &mut RaftLog, tables: &Tables) {
-        self.is_adoption_unlogged |= self.backup.is_some();
-        self.restore_backup(log, tables);
-    }
-
     /// Discards a backup that has not been adopted, because the cluster has data of its own.
     pub(crate) fn drop_backup(&mut self, log: &mut RaftLog, tables: &mut Tables) {
         if self.backup.take().is_some() {
@@ -123,27 +120,6 @@ impl Disk {
         let import = Import { next_slot: tables.keys.slots(), version_base: 0 };
         log.applied = Applied::at(last, tables, import);
     }
-}
-
-/// Log writes.
-impl Disk {
-    #[inline]
-    pub(crate) fn has_unwritten(&self, log: &RaftLog) -> bool {
-        let is_due = || {
-            log.raft.has_unwritten(self.writes_due) || self.were_all_strong != log.all_are_strong
-        };
-        // Before the engine has started, only state that must not be lost is written.
-        (log.is_started() && is_due())
-            || self.is_adoption_unlogged
-            || (self.backup.is_none() && log.raft.has_unwritten(Instant::ZERO))
-    }
-
-    /// Appends the record that the backup is adopted, if it is not logged yet.
-    pub(crate) fn write_adoption(&mut self, out: &mut Vec<u8>) {
-        if std::mem::take(&mut self.is_adoption_unlogged) {
-            Entry::encode_strong(out, Part::encode_adopted);
-        }
-    }
 
     /// Appends the record that says whether the numbers 1 and 2 name strong databases, if that has changed.
     pub fn write_numbering(&mut self, all_are_strong: bool, out: &mut Vec<u8>) {
@@ -152,21 +128,52 @@ impl Disk {
         }
     }
 
+    /// Makes every new commit index due for writing at once. Called when this node is stopping.
+    pub const fn write_all(&mut self) {
+        self.writes_due = Instant::FAR;
+    }
+}
+
+/// Log writes.
+impl Replicator {
+    /// Adopts the backup in this directory, if any, as the cluster's data. Called when the cluster is bootstrapped.
+    pub fn adopt_backup(&mut self, tables: &Tables) {
+        self.disk.is_adoption_unlogged |= self.disk.backup.is_some();
+        self.disk.restore_backup(&mut self.log, tables);
+    }
+
+    #[inline]
+    pub fn has_unwritten(&self) -> bool {
+        let Self { disk, log, .. } = self;
+        let is_due = || {
+            log.raft.has_unwritten(disk.writes_due) || disk.were_all_strong != log.all_are_strong
+        };
+        // Before the engine has started, only state that must not be lost is written.
+        (log.is_started() && is_due())
+            || disk.is_adoption_unlogged
+            || (disk.backup.is_none() && log.raft.has_unwritten(Instant::ZERO))
+    }
+
     /// Appends Raft's unwritten records, with at most `room` bytes of entries. Only a single entry may exceed `wanted`.
-    /// Returns whether the write must be synced. `cluster` is the id of the sharded cluster, if there is one.
-    pub(crate) fn write_records(
+    /// Returns whether the write must be synced. [`Replicator::on_written`] must be called before the next call.
+    /// `cluster` is the id of the sharded cluster, if there is one.
+    pub fn poll_write(
         &mut self,
-        log: &mut RaftLog,
         cluster: Option<u64>,
         room: usize,
         wanted: u64,
         out: &mut Vec<u8>,
     ) -> bool {
+        let Self { disk, log, .. } = self;
+        if std::mem::take(&mut disk.is_adoption_unlogged) {
+            Entry::encode_strong(out, Part::encode_adopted);
+        }
+        disk.write_numbering(log.all_are_strong, out);
         let mut has_shard_state = false;
         let first = log.raft.entry(log.raft.durable().next()).map_or(0, raft::Entry::size);
         let room = (room as u64).min(first.max(wanted.min(WRITE_SIZE_MAX)));
         let must_sync = log.raft.poll_write(room, |record| {
-            self.is_writing = true;
+            disk.is_writing = true;
             // A cluster without shards skips this search. Its first shard state moves no slot, and so needs no sync.
             has_shard_state |= cluster.is_some_and(|cluster| changes_shard_state(record, cluster));
             Entry::encode_strong(out, |out| Part::encode_record(record, out));
@@ -174,41 +181,38 @@ impl Disk {
         must_sync || (has_shard_state && !planted(Mutant::LayoutNotSynced))
     }
 
-    /// Makes every new commit index due for writing at once. Called when this node is stopping.
-    pub const fn write_all(&mut self) {
-        self.writes_due = Instant::FAR;
-    }
-
     /// Handles the completion of all writes that were handed to the disk.
-    pub fn on_written(&mut self, now: Instant, log: &mut RaftLog, rng: &mut Rng) {
-        if std::mem::take(&mut self.is_writing) {
-            log.raft.on_written(now, rng);
+    pub fn on_written(&mut self, now: Instant, rng: &mut Rng) {
+        if std::mem::take(&mut self.disk.is_writing) {
+            self.log.raft.on_written(now, rng);
         }
     }
 }
 
 /// Checkpoints.
-impl Disk {
+impl Replicator {
     /// Whether a checkpoint may start. It must not while a snapshot is being received, since the old files are then
     /// this node's only complete data. Nor must it replace detached entries, which may be the only copies (L21).
     #[inline]
-    pub fn may_begin_checkpoint(&self, log: &RaftLog) -> bool {
+    pub fn may_begin_checkpoint(&self) -> bool {
+        let Self { disk, log, .. } = self;
         match log.content {
             Content::Loaded(_) => log.raft.durable() == log.raft.last().index,
             Content::Loading { .. } | Content::Missing => false,
             Content::Whole => {
-                self.backup.is_none() && !self.detached.reaches_beyond(log.raft.last())
+                disk.backup.is_none() && !disk.detached.reaches_beyond(log.raft.last())
             }
         }
     }
 
-    pub(crate) const fn is_writing_checkpoint(&self) -> bool {
-        self.checkpoint.is_some()
+    pub(super) const fn can_load_snapshot(&self) -> bool {
+        self.disk.checkpoint.is_none() && !self.needs_checkpoint()
     }
 
     /// Starts a checkpoint. It contains the committed state and the entries after it, because some of those are only in
     /// the segments that it replaces. The log must start a new segment at the same time.
-    pub fn begin_checkpoint(&mut self, log: &mut RaftLog, tables: &mut Tables) {
+    pub fn begin_checkpoint(&mut self, tables: &mut Tables) {
+        let Self { disk, log, .. } = self;
         let mut records = VecDeque::from([Record::Promise(log.raft.promise())]);
         let snapshot = if let Content::Loaded(head) = &log.content {
             SnapshotWriter::new(head.clone(), log.slices_of(tables.begin_snapshot(), tables))
@@ -221,21 +225,19 @@ impl Disk {
             }
             snapshot
         };
-        self.checkpoint = Some(Checkpoint { snapshot, records, changes: log.unsaved() });
+        disk.checkpoint = Some(Checkpoint { snapshot, records, changes: log.applied.unsaved });
     }
 
     /// Appends about `size` bytes of the checkpoint. Returns false if nothing was left to write.
-    pub(crate) fn write_checkpoint(
-        &mut self,
-        tables: &mut Tables,
-        all_are_strong: bool,
-        size: usize,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        let Some(Checkpoint { snapshot, records, .. }) = &mut self.checkpoint else { return false };
+    pub fn poll_checkpoint(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) -> bool {
+        if self.delays_snapshot() {
+            self.progress.on_step();
+        }
+        let Self { disk, log, .. } = self;
+        let Some(Checkpoint { snapshot, records, .. }) = &mut disk.checkpoint else { return false };
         if !snapshot.is_done() {
             Entry::encode_strong(out, |out| snapshot.write(tables, size, out));
-            if snapshot.is_done() && all_are_strong {
+            if snapshot.is_done() && log.all_are_strong {
                 Entry::encode_strong(out, |out| Part::encode_numbers(true, out));
             }
         }
@@ -249,13 +251,14 @@ impl Disk {
     }
 
     /// Ends the checkpoint. If it is saved, a snapshot that was received takes effect.
-    pub fn end_checkpoint(&mut self, log: &mut RaftLog, tables: &mut Tables, is_saved: bool) {
-        let Some(mut checkpoint) = self.checkpoint.take() else { return };
+    pub fn end_checkpoint(&mut self, tables: &mut Tables, is_saved: bool) {
+        let Self { disk, log, .. } = self;
+        let Some(mut checkpoint) = disk.checkpoint.take() else { return };
         checkpoint.snapshot.abandon(tables);
         if !is_saved {
             return;
         }
-        self.detached.runs.clear();
+        disk.detached.runs.clear();
         log.applied.unsaved = log.applied.unsaved.saturating_sub(checkpoint.changes);
         if let Content::Loaded(head) = &log.content {
             tracing::info!(entry = %head.snapshot.last, "this node has the leader's snapshot");

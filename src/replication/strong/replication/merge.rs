@@ -264,7 +264,7 @@ impl LogReport {
         let has_recovered = log.is_started() && log.raft.promise().data_loss == DataLoss::None;
         Self {
             last: if log.is_whole() { last } else { Position::default() },
-            time_ms: log.committed_time_ms(),
+            time_ms: log.applied.time_ms,
             end: if participant.lacks_entries && !has_recovered {
                 detached.end
             } else {

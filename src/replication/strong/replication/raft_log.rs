@@ -183,22 +183,6 @@ impl RaftLog {
         self.applied.committed_version()
     }
 
-    /// Whether the users in the tables are committed, as those of a snapshot that is being loaded are.
-    pub fn has_committed_users(&self, tables: &Tables) -> bool {
-        tables.metadata.users().changed <= self.committed_version() || !self.is_whole()
-    }
-
-    /// Whether the last change of the libraries in a leader's tables is committed.
-    pub fn has_committed_libraries(&self, tables: &Tables) -> bool {
-        tables.metadata.libraries().changed() <= self.committed_version()
-            || planted(Mutant::SendsUncommittedLibraries)
-    }
-
-    /// Returns the version above which the leader of `term` assigns its versions.
-    pub(crate) const fn floor(&self, term: Term) -> Version {
-        self.import().floor(term)
-    }
-
     /// Returns the number of committed changes that are not in a checkpoint yet.
     pub const fn unsaved(&self) -> u64 {
         self.applied.unsaved
@@ -442,7 +426,7 @@ impl RaftLog {
     /// Returns the mode in which a leader runs requests, or `None` if this node is not ready to be one.
     pub(crate) fn leader_mode(&self) -> Option<Mode> {
         let term = self.raft.leads().filter(|_| self.has_all_keys())?;
-        Some(Mode::Leader { floor: self.floor(term) })
+        Some(Mode::Leader { floor: self.import().floor(term) })
     }
 
     /// Like [`RaftLog::leader_mode`], but also requires that this node takes writes.
@@ -482,10 +466,6 @@ impl RaftLog {
     pub(crate) fn reserve(&mut self, size: usize) {
         let usual = self.size_hint.saturating_sub(self.entry.len());
         self.entry.reserve(if size > LARGE_REQUEST { 2 * size } else { usual });
-    }
-
-    pub(crate) const fn is_entry_full(&self) -> bool {
-        self.entry.len() >= ENTRY_SIZE_MAX
     }
 
     /// Makes changes that notify no subscriber and unblock no client, such as those of a slot move.

@@ -75,7 +75,7 @@ impl Replicator {
             self.log.content = Content::Missing;
             self.log.raft.set_damaged();
         }
-        if let changes @ 1.. = tables.skipped() {
+        if let changes @ 1.. = tables.skipped {
             tracing::warn!(
                 changes,
                 "changes in the log don't fit their collection, and are left out"
@@ -261,12 +261,8 @@ impl Replicator {
     }
 
     /// Whether a snapshot from the leader waits for a checkpoint of this node.
-    const fn delays_snapshot(&self) -> bool {
+    pub(super) const fn delays_snapshot(&self) -> bool {
         self.needs_checkpoint() || self.postponed_refusal.is_some()
-    }
-
-    const fn can_load_snapshot(&self) -> bool {
-        !self.disk.is_writing_checkpoint() && !self.needs_checkpoint()
     }
 
     /// Handles the next part of the snapshot that the leader of `term` sends under `number`. Returns the head of a
@@ -329,36 +325,8 @@ impl Replicator {
     }
 }
 
-/// The disk.
+/// Reads of the log from the disk.
 impl Replicator {
-    #[inline]
-    pub fn has_unwritten(&self) -> bool {
-        self.disk.has_unwritten(&self.log)
-    }
-
-    /// Appends the unwritten log records to `out`, with at most `room` bytes of entries. Only a single entry may exceed
-    /// `wanted`. Returns whether the write must be synced. [`Disk::on_written`] must be called before the next
-    /// call. `cluster` is the id of the sharded cluster, if there is one.
-    pub fn poll_write(
-        &mut self,
-        cluster: Option<u64>,
-        room: usize,
-        wanted: u64,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        self.disk.write_adoption(out);
-        self.disk.write_numbering(self.log.all_are_strong, out);
-        self.disk.write_records(&mut self.log, cluster, room, wanted, out)
-    }
-
-    /// Appends about `size` bytes of the checkpoint. Returns false if nothing was left to write.
-    pub fn poll_checkpoint(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) -> bool {
-        if self.delays_snapshot() {
-            self.progress.on_step();
-        }
-        self.disk.write_checkpoint(tables, self.log.all_are_strong, size, out)
-    }
-
     /// Whether the disk is reading a chunk for a follower that is far behind, or for a merge.
     #[inline]
     pub(crate) const fn is_reading(&self) -> bool {

@@ -118,10 +118,7 @@ impl Shard {
     /// Whether this node leads and takes writes, and its log contains no uncommitted shard state.
     pub(crate) fn has_committed_shard_state(log: &RaftLog, tables: &Tables) -> bool {
         log.writing_mode().is_some()
-            && tables
-                .metadata
-                .logged_shard_state()
-                .is_none_or(|(version, _)| *version <= log.committed_version())
+            && tables.metadata.shard_state_version() <= log.committed_version()
     }
 
     pub(crate) fn may_change_shard_state(log: &RaftLog, tables: &Tables) -> bool {
@@ -168,7 +165,7 @@ pub(crate) fn log_shard_state(turn: &mut Turn<'_>, log: &mut RaftLog, shard_stat
 /// Returns the high half of the versions that this leader assigns.
 pub(crate) fn high_version(log: &RaftLog, tables: &Tables) -> u64 {
     let lift = tables.metadata.shard_state().map_or(0, |shard_state| shard_state.lift);
-    high_half(log.floor(log.raft.term())).saturating_add(lift)
+    high_half(log.import().floor(log.raft.term())).saturating_add(lift)
 }
 
 fn has_jumped_since(logged: &Logged, log: &RaftLog) -> bool {
@@ -177,7 +174,8 @@ fn has_jumped_since(logged: &Logged, log: &RaftLog) -> bool {
 
 /// Returns by how much the high half of the versions in `term` exceeds that of the shard state's version.
 fn age((version, shard_state): &Logged, term: Term, log: &RaftLog) -> Option<u64> {
-    high_half(log.floor(term)).saturating_add(shard_state.lift).checked_sub(high_half(*version))
+    let floor = high_half(log.import().floor(term));
+    floor.saturating_add(shard_state.lift).checked_sub(high_half(*version))
 }
 
 const fn high_half(version: Version) -> u64 {

@@ -9,8 +9,7 @@ const NAME_LEN_MAX: usize = 64;
 
 pub(super) fn building_problem(node: &Node) -> Option<(Kind, String)> {
     let tables = node.tables();
-    let behind =
-        tables.indexes().all.iter().filter(|index| index.is_behind() && !index.is_frozen());
+    let behind = tables.indexes.all.iter().filter(|index| index.is_behind() && !index.is_frozen());
     let names = names_of(behind.clone())?;
     let percent = behind.map(|index| (100.0 * index.progress(tables.keys.slots())) as u32).min()?;
     let text = format!(
@@ -20,7 +19,7 @@ pub(super) fn building_problem(node: &Node) -> Option<(Kind, String)> {
 }
 
 pub(super) fn failed_problem(node: &Node) -> Option<(Kind, String)> {
-    let names = names_of(node.tables().indexes().all.iter().filter(|index| index.has_failed()))?;
+    let names = names_of(node.tables().indexes.all.iter().filter(|index| index.has_failed()))?;
     let text = format!(
         "there is no memory for {names}, so searches fail here; raise max-memory or max-process-memory or delete \
          keys, and building starts again, or send FT.DROPINDEX"

@@ -171,7 +171,7 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     let (all, until_deleted) = node.strong.sessions.blocking_keys();
     line(text, format_args!("total_blocking_keys:{all}"));
     line(text, format_args!("total_blocking_keys_on_nokey:{until_deleted}"));
-    let indexes = node.tables().indexes();
+    let indexes = &node.tables().indexes;
     let frozen = indexes.all.iter().filter(|index| index.is_frozen()).count();
     line(text, format_args!("running_searches:{}", indexes.searches.running()));
     line(text, format_args!("indexes_held_by_searches:{frozen}"));

@@ -162,12 +162,7 @@ impl Eviction {
         let (db, slot) = (Db::ALL[table % Db::COUNT], (table / Db::COUNT) as u32);
         // The keys of a moving slot can't be evicted. If they were sampled, they would be chosen again at once.
         let moves = match db {
-            Db::STRONG => cache
-                .databases
-                .strong
-                .metadata
-                .shard_state()
-                .is_some_and(|shard_state| !shard_state.serves(slot)),
+            Db::STRONG => !cache.databases.strong.metadata.serves(slot),
             _ => cache.moving.is_some_and(|slots| slots.contains(&slot)),
         };
         let is_ours = self.may_evict(db, cache) && !moves;

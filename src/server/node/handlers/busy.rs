@@ -85,10 +85,8 @@ impl Node {
         if is_member {
             self.on_busy_member(now, busy);
         }
-        let is_of_shard = self
-            .shards
-            .as_mut()
-            .is_some_and(|shards| shards.on_busy(now.mono, route.map(target_of), busy));
+        let (shards, target) = (self.shards.as_mut(), route.map(target_of));
+        let is_of_shard = shards.is_some_and(|shards| shards.on_busy(now.mono, target, busy));
         if is_member || is_of_shard {
             self.postpone_deadlines(now);
         }
@@ -113,10 +111,9 @@ impl Node {
         self.with_strong(now, Engine::handle_long_turn);
         self.clients.late_hang_ups.on_long_turn();
         for link in self.peers.links() {
-            self.links
-                .peer_mut(link)
-                .into_iter()
-                .for_each(|open| open.link.handle_long_turn(now.mono));
+            if let Some(open) = self.links.peer_mut(link) {
+                open.link.handle_long_turn(now.mono);
+            }
         }
         if self.strong.log().is_serving() || self.peers.have_quorum() {
             self.strong.sessions.deadlines.postpone(now.mono);
@@ -124,7 +121,12 @@ impl Node {
         if let Some(shards) = &mut self.shards {
             shards.on_long_turn(now.mono);
         }
-        self.postpone_for_own_turn(now);
+        let span = now.mono.since(self.monitoring.observer.turn_at());
+        self.clients.table.postpone(span);
+        self.clients.accounts.unauthenticated.postpone(span);
+        self.cluster.handle_pause(span);
+        self.stopping.draining = self.stopping.draining.map(|until| until + span);
+        self.postpone_for_member(now);
         self.postpone_deadlines(now);
     }
 
@@ -234,16 +236,6 @@ fn micros(nanos: u64) -> u32 {
 
 /// The deadlines outside the strong databases.
 impl Node {
-    /// Postpones timers after a long turn of this node.
-    pub(crate) fn postpone_for_own_turn(&mut self, now: Now) {
-        let span = now.mono.since(self.monitoring.observer.turn_at());
-        self.clients.table.postpone(span);
-        self.clients.accounts.unauthenticated.postpone(span);
-        self.cluster.handle_pause(span);
-        self.stopping.draining = self.stopping.draining.map(|until| until + span);
-        self.postpone_for_member(now);
-    }
-
     /// Postpones timers because this node or another member of its shard has been busy until now.
     pub(crate) fn postpone_for_member(&mut self, now: Now) {
         let (now, timing) = (now.mono, &self.setup.timing);

@@ -9,7 +9,7 @@ use crate::{
     capacity::{self, share::Spread},
     client::{self, Clients, Holding, Input, cluster_kill, wait},
     commands::Call,
-    connections::{Ticket, Wait, state::Caller},
+    connections::{Wait, state::Caller},
     monitoring::{
         bulletin::{Bulletin, HAS_DETAILS},
         overview::Counters,
@@ -22,8 +22,7 @@ use crate::{
 use base::{
     meter::Meter,
     probe::{Mutant, planted},
-    proto::reply::ReplyWriter,
-    record::{Db, NodeId, Version},
+    record::{Db, NodeId},
     time::Now,
 };
 
@@ -32,7 +31,7 @@ use data::{
     command::{CommandSet, op::Answer, parameters::Settings, tuning::Tuning},
     store::{Databases, strong::StrongDb},
 };
-use strong::{Replicator, Unblock};
+use strong::Unblock;
 
 /// Connections to the sentinel port, which need no login, may use at most the client limit divided by this number.
 const SENTINEL_SHARE: usize = 4;
@@ -147,14 +146,8 @@ impl Node {
         let databases = Databases::of(&self.replica.store, &self.tables);
         let spread = Spread::of(&self.peers, &self.replica, self.capacity.eviction.current);
         self.capacity.disk.on_spread(databases, spread);
-        self.capacity.disk.measure(
-            now,
-            databases,
-            &self.group_commit,
-            self.strong.raft(),
-            &mut self.checkpoint,
-            delay,
-        );
+        let (log, raft) = (&self.group_commit, self.strong.raft());
+        self.capacity.disk.measure(now, databases, log, raft, &mut self.checkpoint, delay);
         self.report_disk_space();
         self.report_memory();
         self.capacity.stalls.on_measured(now.mono, measured.running_sync);
@@ -232,8 +225,7 @@ impl Node {
         self.capacity.disk.on_not_saved(now);
         self.checkpoint.on_failed();
         self.damage.on_checkpoint_ended(false);
-        let Replicator { disk, log, .. } = &mut self.strong.replicator;
-        disk.end_checkpoint(log, &mut self.tables, false);
+        self.strong.replicator.end_checkpoint(&mut self.tables, false);
     }
 
     /// Whether a client waits for CONFIG REWRITE. The driver then calls [`Node::handle_rewritten`].
@@ -409,14 +401,14 @@ impl Node {
                 }
                 self.forget_closed();
             }
-            Some(_)
-                if !self.clients.on_identified(
-                    link,
-                    self.sentinel_links(),
-                    self.setup.settings.clients_max,
-                    &mut self.monitoring.stats,
-                ) => {}
-            Some(_) | None => self.run_client(now, link, Input::Bytes(bytes)),
+            Some(_) => {
+                let (others, clients_max) = (self.sentinel_links(), self.settings().clients_max);
+                if self.clients.on_identified(link, others, clients_max, &mut self.monitoring.stats)
+                {
+                    self.run_client(now, link, Input::Bytes(bytes));
+                }
+            }
+            None => self.run_client(now, link, Input::Bytes(bytes)),
         }
     }
 
@@ -447,16 +439,6 @@ impl Node {
         }
         table.feed_monitors(&mut self.monitoring);
         self.forget_closed();
-    }
-
-    /// Writes a reply, if the client is still connected.
-    pub(crate) fn reply(
-        &mut self,
-        link: LinkId,
-        ticket: Ticket,
-        write: impl FnOnce(&mut ReplyWriter<'_>),
-    ) {
-        self.clients.table.reply((link, ticket), write);
     }
 
     /// Releases replies that waited for the disk.
@@ -587,18 +569,11 @@ impl Node {
         }
     }
 
-    pub(crate) fn on_located(&mut self, from: NodeId, id: u64, version: Version, flags: u8) {
-        self.clients.locates.on_located(from, id, Holding { version, flags });
-    }
-
     #[inline]
     pub(crate) fn note_usage(&mut self, now: Now, frame: &Frame<'_>) {
         if capacity::tracks_usage(self.settings()) {
-            self.capacity.usage.on_frame(
-                now.mono,
-                Databases::of(&self.replica.store, &self.tables),
-                frame,
-            );
+            let databases = Databases::of(&self.replica.store, &self.tables);
+            self.capacity.usage.on_frame(now.mono, databases, frame);
         }
     }
 
@@ -610,15 +585,8 @@ impl Node {
         answer: Answer<'static>,
     ) {
         let until = now.mono + self.setup.timing.heartbeat;
-        let awaited = wait::Awaited::Connected;
-        self.clients.waits.answer_when_replicated(
-            caller,
-            answer,
-            &self.replica,
-            &self.group_commit,
-            awaited,
-            until,
-        );
+        let (waits, replica, log) = (&mut self.clients.waits, &self.replica, &self.group_commit);
+        waits.answer_when_replicated(caller, answer, replica, log, wait::Awaited::Connected, until);
     }
 
     /// Answers the requests that wait for other members or for a time, such as WAIT, if they are complete.
@@ -635,7 +603,7 @@ impl Node {
         locates.run(now.mono, is_stopping, log, members, strong.raft().leader(), table);
         named.run(now.mono, is_stopping, table);
         sleeps.run(now, is_stopping, table);
-        if strong.poll_handed_over() {
+        if std::mem::take(&mut strong.has_handed_over) {
             client_pause.on_handed_over(peers, table);
         }
         if !client_pause.is_idle() {

@@ -2,7 +2,7 @@
 //! release of replies and acknowledgements once their data is durable.
 
 use crate::{
-    Action, Append, Found, LinkId, LogRead, Node,
+    Action, Append, Found, LinkId, Node,
     capacity::disk::entries_size,
     checkpoint::{Activity, Cause, CheckpointPart},
     dump::{self, DumpPart, Dumped, Dumps, Readiness},
@@ -46,16 +46,6 @@ impl Node {
             .then_some(MAY_HAVE_LOST_SHARD_STATE)
     }
 
-    fn recover_strong(&mut self, part: &[u8]) {
-        let Replicator { disk, log, .. } = &mut self.strong.replicator;
-        disk.recover(part, log, &mut self.tables);
-        self.replica.old.drop_before(
-            &mut self.replica.store,
-            self.strong.log().import().next_slot,
-            u32::MAX,
-        );
-    }
-
     /// Resumes the strong databases after the log is replayed. The only member of a cluster accepts a backup or a data
     /// loss at once, as it has nobody to consult.
     fn resume_strong(&mut self, now: Now, found: &Found) {
@@ -63,8 +53,7 @@ impl Node {
         self.strong.raft_mut().learn_configuration(&configuration);
         self.replica.old.look_again();
         if self.members.len() == 1 {
-            let Replicator { disk, log, .. } = &mut self.strong.replicator;
-            disk.adopt_backup(log, &self.tables);
+            self.strong.replicator.adopt_backup(&self.tables);
             if found.loss != Loss::None {
                 self.strong.handle_disaster_recovery(found.loss == Loss::Tail && !found.disaster);
                 self.set_data_loss(now, DataLoss::Accepted);
@@ -81,7 +70,15 @@ impl Node {
     pub fn recover(&mut self, entry: Entry<'_>) {
         self.cluster.replay(&entry);
         match entry {
-            Entry::Strong(part) => self.recover_strong(part),
+            Entry::Strong(part) => {
+                let Replicator { disk, log, .. } = &mut self.strong.replicator;
+                disk.recover(part, log, &mut self.tables);
+                self.replica.old.drop_before(
+                    &mut self.replica.store,
+                    log.import().next_slot,
+                    u32::MAX,
+                );
+            }
             Entry::Gap => {
                 self.damage.has_gap = true;
                 self.strong.replicator.disk.detached.on_gap();
@@ -150,8 +147,7 @@ impl Node {
         let batch_time = self.monitoring.observer.on_durable(now);
         self.replica.on_batch_written(&mut self.group_commit, batch, batch_time);
         self.checkpoint.on_durable(batch);
-        let Replicator { disk, log, .. } = &mut self.strong.replicator;
-        disk.on_written(now.mono, log, &mut self.rng);
+        self.strong.replicator.on_written(now.mono, &mut self.rng);
         if held && !self.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.links.dialed());
             let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
@@ -166,8 +162,7 @@ impl Node {
     pub fn handle_saved(&mut self, now: Now) {
         let now = self.replica.wall_clock.read(now);
         self.checkpoint.on_saved(now);
-        let Replicator { disk, log, .. } = &mut self.strong.replicator;
-        disk.end_checkpoint(log, &mut self.tables, true);
+        self.strong.replicator.end_checkpoint(&mut self.tables, true);
         tracing::info!(bytes = self.checkpoint.last_size(), "checkpoint complete");
         self.damage.on_checkpoint_ended(true);
         self.release(now);
@@ -192,13 +187,6 @@ impl Node {
         self.group_commit.position()
     }
 
-    /// Returns the next part of the log to read from disk for a follower. No further read is returned until
-    /// [`Node::handle_log_read`] is called.
-    #[inline]
-    pub fn poll_log_read(&mut self) -> Option<LogRead> {
-        self.strong.poll_log_read()
-    }
-
     /// Handles the result of reading a part of the log. If the read failed, the follower gets a snapshot instead.
     pub fn handle_log_read(&mut self, chunk: Result<Chunk, DiskError>) {
         let chunk = chunk.unwrap_or_else(|error| {
@@ -206,13 +194,6 @@ impl Node {
             Chunk::default()
         });
         self.strong.handle_log_read(&chunk);
-    }
-
-    /// Returns the next read for a HISTORY request. No further one is returned until [`Node::handle_fetched`] is
-    /// called.
-    #[inline]
-    pub fn poll_fetch(&mut self) -> Option<log::Fetch> {
-        self.clients.fetches.poll()
     }
 
     pub fn handle_fetched(&mut self, fetched: &Result<log::Fetched, String>) {
@@ -225,12 +206,6 @@ impl Node {
         let is_ready = self.votes() && !self.awaits_merged_log();
         self.damage.awaits_log &= !is_ready;
         is_ready && self.replica.poll_refilled(&self.group_commit)
-    }
-
-    /// Returns commands that would recreate the records that this node has discarded. The driver must have them on disk
-    /// before it takes the next batch for the log.
-    pub fn poll_unmerged(&mut self) -> Option<Vec<u8>> {
-        self.gc.poll_unmerged()
     }
 
     /// Queues a checkpoint that is due, begins it when it is this member's turn, and keeps the log in pace with it.
@@ -279,7 +254,7 @@ impl Node {
             reached(Hook::CheckpointBehind);
             return None;
         }
-        let may_rotate = self.strong.replicator.disk.may_begin_checkpoint(self.strong.log())
+        let may_rotate = self.strong.replicator.may_begin_checkpoint()
             && (self.strong.raft().term().0 > 0 || !self.replica.old.may_go_back());
         if self.strong.replicator.has_unwritten() {
             self.supersede();
@@ -301,8 +276,7 @@ impl Node {
             let size = entries_size(self.databases());
             let log_min = self.setup.limits.checkpoint_log_min;
             self.checkpoint.on_begun(size, self.strong.replicator.needs_checkpoint(), log_min);
-            let Replicator { disk, log, .. } = &mut self.strong.replicator;
-            disk.begin_checkpoint(log, &mut self.tables);
+            self.strong.replicator.begin_checkpoint(&mut self.tables);
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");
         }
@@ -364,33 +338,25 @@ impl Node {
             return None;
         }
         self.slice.clear();
+        let (store, size) = (&self.replica.store, self.setup.limits.checkpoint_slice);
         if self.checkpoint.takes_first_entries() {
-            lineage::write_checkpoint(
-                self.cluster.identity(),
-                &self.replica.store,
-                &mut self.slice,
-            );
+            lineage::write_checkpoint(self.cluster.identity(), store, &mut self.slice);
         }
         if self.checkpoint.takes_entries()
-            && self.strong.replicator.poll_checkpoint(
-                &mut self.tables,
-                self.setup.limits.checkpoint_slice,
-                &mut self.slice,
-            )
+            && self.strong.replicator.poll_checkpoint(&mut self.tables, size, &mut self.slice)
         {
             self.checkpoint.on_entries(self.slice.len());
             return Some(CheckpointPart::Entries(&self.slice));
         }
         let bound = self.group_commit.latest_bound();
         let unlogged = self.group_commit.wait_for_all();
-        let size = self.setup.limits.checkpoint_slice;
 
         let others = |out: &mut Vec<u8>| {
             self.cluster.write_checkpoint(out);
             self.replica.write_checkpoint(out);
             self.peers.logs.log(out);
         };
-        self.checkpoint.part(&self.replica.store, bound, unlogged, &mut self.slice, size, others)
+        self.checkpoint.part(store, bound, unlogged, &mut self.slice, size, others)
     }
 
     /// Whether a part of a checkpoint can be written now.

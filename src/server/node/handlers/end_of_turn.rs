@@ -80,13 +80,8 @@ impl Node {
         self.monitoring.observer.on_turn(now);
         self.schedule_checkpoint(now);
         let databases = Databases::of(&self.replica.store, &self.tables);
-        self.capacity.disk.watch(
-            now,
-            databases,
-            &self.group_commit,
-            self.strong.raft(),
-            &mut self.checkpoint,
-        );
+        let (log, raft) = (&self.group_commit, self.strong.raft());
+        self.capacity.disk.watch(now, databases, log, raft, &mut self.checkpoint);
         self.maybe_start_voting(now);
         if self.membership.due_at.is_some() {
             self.run_membership(now);
@@ -231,15 +226,11 @@ impl Node {
     }
 
     pub(crate) fn tick(&mut self, now: Now) {
-        self.monitoring.observer.reach.log_obstacle(
-            now.mono,
-            self.cluster.obstacle(),
-            self.setup.timing.silence,
-        );
+        let timeout = self.setup.timing.silence;
+        self.monitoring.observer.reach.log_obstacle(now.mono, self.cluster.obstacle(), timeout);
         self.maybe_join_repair(now);
         let is_stopping = self.stopping.draining.is_some();
         if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off {
-            let timeout = self.setup.timing.silence;
             self.monitoring.observer.reach.look(now.mono, &self.members, &self.peers, timeout);
         }
         self.with_leaderless(|replica, log, quorum, gc, _| {
@@ -330,20 +321,21 @@ impl Node {
         while let Some((Candidate { db, strong_db, key, .. }, size)) =
             self.next_victim(now, settings)
         {
-            if db == Db::QUORUM {
-                let origin = self.capacity.eviction.expect_answer(size, settings);
-                let delete = Op::new(&key, op::Action::Delete);
-                self.with_quorum(|quorum, replica, log| {
-                    quorum.submit(now, replica, log, origin, &delete)
-                });
-            } else {
-                self.capacity.eviction.evicted += u64::from(match db {
-                    Db::STRONG => {
-                        self.with_strong(now, |it, turn| it.writer(turn).evict(strong_db, &key))
-                    }
-                    _ => self.replica.delete(now, &mut self.group_commit, db, &key).is_some(),
-                });
-            }
+            let is_evicted = match db {
+                Db::STRONG => {
+                    self.with_strong(now, |it, turn| it.writer(turn).evict(strong_db, &key))
+                }
+                Db::QUORUM => {
+                    let origin = self.capacity.eviction.expect_answer(size, settings);
+                    let delete = Op::new(&key, op::Action::Delete);
+                    self.with_quorum(|quorum, replica, log| {
+                        quorum.submit(now, replica, log, origin, &delete)
+                    });
+                    false
+                }
+                _ => self.replica.delete(now, &mut self.group_commit, db, &key).is_some(),
+            };
+            self.capacity.eviction.evicted += u64::from(is_evicted);
         }
         self.strong.replicator.log.propose(&self.tables);
     }
@@ -397,14 +389,8 @@ impl Node {
             }
         }
         let data = accounts.own_data(votes, &self.cluster, is_first);
-        if accounts.admit(
-            now,
-            data,
-            &mut self.replica,
-            &mut self.group_commit,
-            &mut self.peers,
-            table,
-        ) {
+        let (replica, log) = (&mut self.replica, &mut self.group_commit);
+        if accounts.admit(now, data, replica, log, &mut self.peers, table) {
             self.read_changed_users(now);
         }
         self.clients.accounts.send_users_report(&mut self.peers);
@@ -425,13 +411,13 @@ impl Node {
     }
 
     fn end_turn_of_strong(&mut self, now: Now) {
-        let is_new = !self.strong.log().import().is_done()
+        self.strong.is_new = !self.strong.log().import().is_done()
             && if self.cluster.is_bootstrapped() {
                 self.votes() && !self.databases().holds(Db::STRONG)
             } else {
                 !self.databases().has_chosen()
             };
-        self.strong.is_new = is_new;
+
         if self.strong.log().is_started() && self.strong.log().incarnation < self.incarnation() {
             // Peers have made this node switch to a higher incarnation.
             self.start_strong(now);
@@ -466,10 +452,8 @@ impl Node {
         }
         self.strong.replicator.post.poll_frames(|to, is_answer, frames| {
             let Some(peer) = self.peers.get_mut(to) else { return };
-            move_bytes(
-                frames,
-                if is_answer { peer.links.responses() } else { peer.links.requests() },
-            );
+            let out = if is_answer { peer.links.responses() } else { peer.links.requests() };
+            move_bytes(frames, out);
         });
         if self.failover.is_in_progress() {
             self.run_failover(now);
@@ -478,12 +462,9 @@ impl Node {
             self.checkpoint.want();
         }
 
+        let imported = self.strong.log().import().next_slot;
         if self.can_drop_old_records()
-            && self.replica.old.drop_before(
-                &mut self.replica.store,
-                self.strong.log().import().next_slot,
-                SLOTS_PER_TURN,
-            )
+            && self.replica.old.drop_before(&mut self.replica.store, imported, SLOTS_PER_TURN)
         {
             self.checkpoint.want();
         }
@@ -521,21 +502,14 @@ impl Node {
     /// every majority, so that the result has every acknowledged write.
     fn run_import(&mut self) {
         let heard = self.strong.log().acknowledging_followers().among(self.peers.voting());
-        let shown = self
-            .replica
-            .streams()
-            .filter(|stream| stream.old_table() == OldTableMerged::Whole)
-            .map(Stream::id);
-        let sources =
-            shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
+        let is_shown = |stream: &&Stream| stream.old_table() == OldTableMerged::Whole;
+        let shown: Votes = self.replica.streams().filter(is_shown).map(Stream::id).collect();
+        let sources = shown.among(heard).with(Votes::from_iter([self.members.me()]));
         let needs_none = self.cluster.has_bootstrapped_empty()
             || self.strong.log().import().next_slot >= self.setup.slots;
         if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
-            return self.strong.import_next(
-                &self.replica.store,
-                self.replica.old.highest().max(self.tables.version()),
-                &mut self.rng,
-            );
+            let highest = self.replica.old.highest().max(self.tables.version());
+            return self.strong.import_next(&self.replica.store, highest, &mut self.rng);
         }
         for peer in self.peers.iter_mut().filter(|peer| heard.contains(peer.id)) {
             if peer.stream(&self.replica).old_table() == OldTableMerged::No {
@@ -591,7 +565,7 @@ impl Node {
     #[inline]
     pub(crate) fn rebuilds_indexes(&self) -> bool {
         self.monitoring.observer.has_reloaded
-            && self.tables.indexes().is_behind()
+            && self.tables.indexes.is_behind()
             && !planted(Mutant::ReadyBeforeIndexes)
     }
 
@@ -614,16 +588,11 @@ impl Node {
     /// lost link stays down for at least a round trip.
     pub(crate) fn note_links(&mut self) {
         let (strong, live) = (&mut self.strong, self.peers.in_reach());
-        if strong.replicator.connected() != live {
-            strong
-                .replicator
-                .connected()
-                .without(live)
-                .iter(self.peers.ids)
-                .for_each(|member| strong.replicator.handle_disconnected(member));
-            live.without(strong.replicator.connected())
-                .iter(self.peers.ids)
-                .for_each(|member| strong.handle_connected(member));
+        let (connected, ids) = (strong.replicator.connected(), self.peers.ids);
+        if connected != live {
+            let lost = connected.without(live);
+            lost.iter(ids).for_each(|id| strong.replicator.handle_disconnected(id));
+            live.without(connected).iter(ids).for_each(|id| strong.handle_connected(id));
         }
     }
 }

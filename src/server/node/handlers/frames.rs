@@ -7,6 +7,7 @@
 use crate::{
     LinkId, Node,
     capacity::tracks_usage,
+    client::Holding,
     client::client_pause::PauseMode,
     peers::{Peer, hangup::Hangup},
     placement::Placement,
@@ -412,7 +413,9 @@ impl Node {
             Frame::Clients { id, lines } => self.clients.named.on_answer(from, id, lines),
             Frame::Killed { id, closed } => self.clients.kills.on_answer(from, id, closed),
             Frame::PauseConfirmed { id } => self.clients.client_pause.on_confirmed(from, id),
-            Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),
+            Frame::Located { id, version, flags } => {
+                self.clients.locates.on_located(from, id, Holding { version, flags })
+            }
             Frame::Formed { directory_id, formed } => {
                 if self.with_cluster(now, |cluster, _, _| {
                     cluster.handle_vote_claim(from, directory_id, formed)

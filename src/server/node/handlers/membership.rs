@@ -54,7 +54,7 @@ impl Node {
                     self.membership.requests.push(request);
                     continue;
                 };
-                self.reply(request.place.0, request.place.1, |reply| match outcome {
+                self.clients.table.reply(request.place, |reply| match outcome {
                     Ok(()) => reply.ok(),
                     Err(error) => reply.error(error),
                 });
@@ -549,7 +549,7 @@ impl Node {
         (link, ticket): (LinkId, Ticket),
         outcome: Result<(), Failure>,
     ) {
-        self.reply(link, ticket, |reply| match outcome {
+        self.clients.table.reply((link, ticket), |reply| match outcome {
             Ok(()) => reply.ok(),
             Err(failure) => reply.error(failure.error()),
         });

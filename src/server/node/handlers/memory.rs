@@ -129,11 +129,7 @@ impl Node {
         let unsent = if self.raft().leads().is_some() { self.links.unsent_size() } else { 0 };
         let windows = self.setup.limits.entries_window * (self.members.len() as u64 - 1);
         let shares = self.capacity.budget.shares(Demand {
-            saved: self
-                .tables
-                .old_values
-                .has_snapshots()
-                .then(|| self.tables.old_values.saved_size() as u64),
+            saved: self.tables.old_values.saved_size().map(|size| size as u64),
             receiving: self.strong.replicator.post.begun_size() as u64,
             // What the links hold beyond the windows of entries are mostly replies to the reads of followers that lag.
             unsent_replies: (unsent as u64).saturating_sub(windows),

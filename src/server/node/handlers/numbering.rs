@@ -98,7 +98,7 @@ impl Node {
         let unreachable = self.peers.iter().find(|peer| !peer.links.is_live());
         if let Some(peer) = unreachable {
             let error = numbering::needs_member(self.members.name(peer.id));
-            return self.reply(caller.0, caller.1, |reply| reply.error(&error));
+            return self.clients.table.reply(caller, |reply| reply.error(&error));
         }
         // Other shards count from the entry that adds them until their removal is committed.
         let mut states = self.tables.metadata.shard_state().into_iter().chain(self.shard_state());
@@ -110,14 +110,8 @@ impl Node {
             return self.answer_when_replicated(now, caller, answer);
         }
         let until = now.mono + self.setup.timing.request;
-        self.clients.waits.answer_when_replicated(
-            caller,
-            answer,
-            &self.replica,
-            &self.group_commit,
-            Awaited::All,
-            until,
-        );
+        let (waits, replica, log) = (&mut self.clients.waits, &self.replica, &self.group_commit);
+        waits.answer_when_replicated(caller, answer, replica, log, Awaited::All, until);
     }
 
     /// Called when the first shard of another cluster wants to add this cluster, but has a different value. Adopts that

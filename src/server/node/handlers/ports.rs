@@ -117,7 +117,9 @@ impl Node {
         for Asked { link, ticket, question } in due {
             let Some(client) = self.clients.table.get(link) else { continue };
             let reached = client.client_info.addresses.to.ip().to_canonical();
-            self.reply(link, ticket, |reply| Report { topology, reached }.answer(&question, reply));
+            self.clients.table.reply((link, ticket), |reply| {
+                Report { topology, reached }.answer(&question, reply)
+            });
         }
     }
 

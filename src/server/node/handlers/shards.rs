@@ -9,11 +9,11 @@ use crate::{
     connections::state::Caller,
     driver::target_of,
     numbering::Proposal,
+    setup::Setup,
     shards::{LocalStatus, Merging, Shards},
     wire::Frame,
 };
 use base::{
-    members::MemberAddress,
     probe::{Mutant, planted},
     record::{Db, NodeId},
     shards::{Catalog, ShardId, ShardState},
@@ -25,7 +25,7 @@ use data::{
 };
 use net::Target;
 use std::sync::Arc;
-use strong::{Engine, OriginId};
+use strong::{Engine, Hooks, OriginId};
 
 const NOT_THE_LEADER: &str =
     "ERR this node does not lead its shard; send SHARDS RECOVER to the one that does";
@@ -61,16 +61,6 @@ macro_rules! local_status {
 
 /// The methods that drivers and simulations call.
 impl Node {
-    /// Returns the address at which a shard is dialed next.
-    pub(crate) fn address_of_shard(&self, shard: ShardId) -> Option<&MemberAddress> {
-        self.shards.as_ref()?.address(shard)
-    }
-
-    /// Returns the addresses of the members of all shards in the newest assignment.
-    pub(crate) fn members_of_shards(&self) -> Vec<MemberAddress> {
-        self.shards.iter().flat_map(|shards| shards.members()).cloned().collect()
-    }
-
     /// Reports that TLS has failed on a route to a shard. `cause` is shown to the operator.
     pub fn handle_refused(&mut self, route: NodeId, cause: String) {
         if let (Some(shards), Target::Shard(shard)) = (&mut self.shards, target_of(route)) {
@@ -115,12 +105,8 @@ impl Node {
             self.levels = Some(Box::default());
             let name = self.rng.bits() ^ self.incarnation();
             self.strong.feeds.events.origin = Some(OriginId(name));
-            self.shards = Some(Box::new(Shards::new(
-                name,
-                self.setup.slots,
-                self.setup.limits,
-                self.setup.timing,
-            )));
+            let Setup { slots, limits, timing, .. } = self.setup;
+            self.shards = Some(Box::new(Shards::new(name, slots, limits, timing)));
         }
     }
 
@@ -145,7 +131,8 @@ impl Node {
         }
         self.run_timed_requests(now);
         self.follow_committed_users(now);
-        if self.strong.shard.committed_state().is_some() || self.strong.sessions.has_routed() {
+        if self.strong.shard.committed_state().is_some() || !self.strong.sessions.routed.is_empty()
+        {
             self.ensure_shards();
         }
         let limits = self.setup.request_limits();
@@ -154,30 +141,18 @@ impl Node {
                 |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
             let reached =
                 |link| addresses(link).unwrap_or(Addresses::UNKNOWN).to.ip().to_canonical();
-            let (local_status, hooks) = (local_status!(self), self.strong.hooks);
-            shards.end_turn(
-                now.mono,
-                (local_status, &reached),
-                &mut self.strong,
-                &mut Merging {
-                    tables: &mut self.tables,
-                    rng: &mut self.rng,
-                    wall_ms: now.wall_ms,
-                    limits,
-                    clock: hooks.clock,
-                    running: hooks.running,
-                },
-            );
+            let (local_status, Hooks { clock, running, .. }) =
+                (local_status!(self), self.strong.hooks);
+            let (tables, rng, wall_ms) = (&mut self.tables, &mut self.rng, now.wall_ms);
+            let merging = &mut Merging { tables, rng, wall_ms, limits, clock, running };
+            shards.end_turn(now.mono, (local_status, &reached), &mut self.strong, merging);
         }
         if self.shards.is_some() {
             self.share_users(now);
             let is_wanted = tracks_usage(&self.setup.settings);
             if let Some(used) = self.strong.shards().poll_keys_used_by_origins(is_wanted) {
-                self.capacity.usage.on_reported(
-                    now.mono,
-                    Databases::of(&self.replica.store, &self.tables),
-                    &used,
-                );
+                let databases = Databases::of(&self.replica.store, &self.tables);
+                self.capacity.usage.on_reported(now.mono, databases, &used);
                 self.capacity.usage.report(&used);
             }
         }
@@ -236,11 +211,8 @@ impl Node {
     /// The reply to SHARDS.
     pub(crate) fn list_shards(&self, now: Now, as_json: bool) -> String {
         let unused = Shards::new(0, self.setup.slots, self.setup.limits, self.setup.timing);
-        self.shards.as_deref().unwrap_or(&unused).report(
-            now.mono,
-            (local_status!(self), &self.strong),
-            as_json,
-        )
+        let shards = self.shards.as_deref().unwrap_or(&unused);
+        shards.report(now.mono, (local_status!(self), &self.strong), as_json)
     }
 }
 
@@ -286,11 +258,9 @@ impl Node {
             self.log_user_queries(now, &shard_state.assignment.catalog);
         }
         let Some(shards) = &mut self.shards else { return };
-        let Some(catalog) =
-            shards.serve_catalog_queries(shard_state.as_deref(), &mut catalog_writer!(self, now))
-        else {
-            return;
-        };
+        let catalog =
+            shards.serve_catalog_queries(shard_state.as_deref(), &mut catalog_writer!(self, now));
+        let Some(catalog) = catalog else { return };
         self.with_strong(now, |strong, turn| {
             strong.writer(turn).change_shard_state(|last| {
                 let mut next =

@@ -218,7 +218,9 @@ impl Node {
         if (own == 0 && logged.number == 0) || !self.votes() {
             return;
         }
-        if logged.number > own && self.strong.log().has_committed_users(tables) {
+        // The users of a snapshot that is being loaded are committed.
+        let (log, changed) = (self.strong.log(), tables.metadata.users().changed);
+        if logged.number > own && (changed <= log.committed_version() || !log.is_whole()) {
             self.follow_logged_users(now, Arc::clone(logged));
         }
         self.clients.accounts.logged.store(now, &mut self.replica, &mut self.group_commit);
@@ -431,10 +433,8 @@ impl Node {
         });
         self.clients.accounts.acl_files.checked = None;
         if let (Some(_), Some((member, _))) = (logged.flatten(), &next) {
-            self.clients
-                .accounts
-                .acl_files
-                .on_replaced(self.tables.metadata.users().catalog.number);
+            let stamp = self.tables.metadata.users().catalog.number;
+            self.clients.accounts.acl_files.on_replaced(stamp);
             tracing::info!(member = self.members.name(*member), changed, "applying the ACL file");
         }
         acl_file::delete_reports_of_former_members(

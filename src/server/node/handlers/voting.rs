@@ -14,7 +14,7 @@ use leaderless::Stream;
 use log::{Batch, Entry, Seq};
 use net::wire::Frame;
 use raft::DataLoss;
-use strong::{COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, Participant, Replicator};
+use strong::{COMPARES_TERMS, FOLLOWER_LEASES, MERGES_LOGS, Participant};
 
 /// The cluster's inputs and outputs.
 impl Node {
@@ -309,8 +309,7 @@ impl Node {
         });
         let Some(is_bootstrap) = merged else { return };
         if is_bootstrap {
-            let Replicator { disk, log, .. } = &mut self.strong.replicator;
-            disk.adopt_backup(log, &self.tables);
+            self.strong.replicator.adopt_backup(&self.tables);
         }
         // All members have agreed to continue from the most up-to-date log.
         if !self.strong.log().has_recovered() {

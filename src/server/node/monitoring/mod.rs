@@ -87,7 +87,7 @@ impl Monitoring {
         let observer = &mut self.observer;
         observer.has_reloaded = observer.is_catching_up
             || !strong.log().is_whole()
-            || (observer.has_reloaded && tables.indexes().is_behind());
+            || (observer.has_reloaded && tables.indexes.is_behind());
     }
 
     /// Tracks whether this node has received everything that was written while it was away. From then on the streams of

@@ -281,10 +281,8 @@ impl Shards {
                 self.origins.send(origin, &Answer::PubSub(PubSubResponse::Tracks))
             }
             Question::Relay { term, number, wait, requests } => {
-                strong
-                    .shards()
-                    .handle_relayed(now, (origin, term, number), wait, requests)
-                    .then_some(())?;
+                let id = (origin, term, number);
+                strong.shards().handle_relayed(now, id, wait, requests).then_some(())?;
             }
             Question::Transfer { term, transfer } => {
                 strong.shards().handle_transfer((origin, term), transfer, tables)

@@ -9,7 +9,11 @@ use super::{
     shard_link::ShardLink,
     shard_links::ShardLinks,
 };
-use base::{record::Version, shards::ShardId};
+use base::{
+    probe::{Mutant, planted},
+    record::Version,
+    shards::ShardId,
+};
 use data::store::strong::Tables;
 use std::{cmp::Reverse, collections::BTreeSet};
 use strong::{Engine, OriginId, Turn};
@@ -66,16 +70,14 @@ impl LibrarySync {
 
     /// Returns the stamps of this shard, if this node leads it and the libraries have ever changed.
     fn own_stamps(&self, strong: &Engine, tables: &Tables) -> Option<Stamps> {
-        let logged =
-            Some(tables.metadata.libraries().stamp).filter(|stamp| *stamp != Version::NONE)?;
+        let libraries = tables.metadata.libraries();
+        let logged = Some(libraries.stamp).filter(|stamp| *stamp != Version::NONE)?;
         strong.serving_term().and_then(|_| strong.shard.committed_state())?;
-        let is_committed = strong.log().has_committed_libraries(tables);
+        let is_committed = libraries.changed() <= strong.log().committed_version()
+            || planted(Mutant::SendsUncommittedLibraries);
         let committed = if is_committed { logged } else { self.reported.committed };
-        Some(Stamps {
-            logged,
-            committed,
-            assignment: tables.metadata.shard_state()?.assignment.number,
-        })
+        let assignment = tables.metadata.shard_state()?.assignment.number;
+        Some(Stamps { logged, committed, assignment })
     }
 }
 

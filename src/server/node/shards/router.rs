@@ -23,7 +23,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::IpAddr,
 };
-use strong::{Engine, Response};
+use strong::{Engine, Response, Sessions};
 
 /// The pause before requests that a shard has refused are sent again, unless a new ownership hint arrives first.
 const RETRY: Millis = Millis(5);
@@ -161,20 +161,20 @@ impl Router {
     }
 
     /// Returns the next client for which [`Router::begin_round`] is due.
-    pub(super) fn poll_runnable(&mut self, strong: &mut Engine) -> Option<LinkId> {
-        self.runnable.pop_front().or_else(|| strong.sessions.poll_routed())
+    pub(super) fn poll_runnable(&mut self, sessions: &mut Sessions) -> Option<LinkId> {
+        self.runnable.pop_front().or_else(|| sessions.routed.pop_front())
     }
 
     /// Ends a client's attempt if it has replies, and otherwise starts its next round, unless one is in progress.
     pub(super) fn begin_round(
         &mut self,
         routing: &RoutingTable<'_>,
-        strong: &mut Engine,
+        sessions: &mut Sessions,
         client: LinkId,
         reached: LocalAddress<'_>,
         merging: &mut Merging<'_>,
     ) -> Round {
-        let Some(routed) = strong.sessions.routed(client, routing.now) else {
+        let Some(routed) = sessions.routed(client, routing.now) else {
             return Round::Nothing;
         };
         let requests = &routed.batch.requests;
@@ -202,13 +202,10 @@ impl Router {
         }
         pending.scatter.release_held(routing);
         let Some(replies) = pending.scatter.take_replies(requests, merging) else {
-            return Round::Parts(pending.scatter.next_round(
-                requests,
-                routing,
-                self.replies_size_max,
-            ));
+            let parts = pending.scatter.next_round(requests, routing, self.replies_size_max);
+            return Round::Parts(parts);
         };
-        self.end_attempt(routing.now, strong, client, replies);
+        self.end_attempt(routing.now, sessions, client, replies);
         Round::Nothing
     }
 
@@ -222,18 +219,15 @@ impl Router {
     pub(super) fn end_round(
         &mut self,
         routing: &RoutingTable<'_>,
-        strong: &mut Engine,
+        sessions: &mut Sessions,
         client: LinkId,
         merging: &mut Merging<'_>,
     ) {
-        let (Some(pending), Some(routed)) =
-            (self.pending.get_mut(&client), strong.sessions.routed(client, routing.now))
-        else {
-            return;
-        };
+        let Some(pending) = self.pending.get_mut(&client) else { return };
+        let Some(routed) = sessions.routed(client, routing.now) else { return };
         if pending.scatter.parts.is_empty() {
             if let Some(replies) = pending.scatter.take_replies(&routed.batch.requests, merging) {
-                return self.end_attempt(routing.now, strong, client, replies);
+                return self.end_attempt(routing.now, sessions, client, replies);
             }
             self.stalled.insert(client);
         }
@@ -241,19 +235,21 @@ impl Router {
             Earliest::of(self.due_at, pending.since.map(|since| since + routing.timing.request));
     }
 
-    fn end_attempt(&mut self, now: Instant, strong: &mut Engine, client: LinkId, replies: Replies) {
+    fn end_attempt(
+        &mut self,
+        now: Instant,
+        sessions: &mut Sessions,
+        client: LinkId,
+        replies: Replies,
+    ) {
         let Some(pending) = self.pending.get_mut(&client) else { return };
         pending.since = None;
         let has_more = !pending.scatter.is_empty();
         if !has_more {
             self.pending.remove(&client);
         }
-        strong.sessions.on_routed_replies(
-            now,
-            client,
-            replies,
-            has_more || self.in_doubt.contains(&client),
-        );
+        let keeps = has_more || self.in_doubt.contains(&client);
+        sessions.on_routed_replies(now, client, replies, keeps);
     }
 
     /// Schedules the retries that are due, and fails the overdue requests. Returns the parts that must be cancelled.
@@ -261,7 +257,7 @@ impl Router {
     pub(super) fn run_timers(
         &mut self,
         routing: &RoutingTable<'_>,
-        strong: &Engine,
+        sessions: &Sessions,
         busy_at: Instant,
     ) -> Vec<Part> {
         let (now, timing) = (routing.now, routing.timing);
@@ -270,15 +266,11 @@ impl Router {
             return cancelled;
         }
         for (client, pending) in &mut self.pending {
-            let (Some(since), Some(routed)) = (pending.since, strong.sessions.routed(*client, now))
-            else {
+            let (Some(since), Some(routed)) = (pending.since, sessions.routed(*client, now)) else {
                 continue;
             };
-            let shard_links = pending
-                .scatter
-                .parts
-                .iter()
-                .filter_map(|part| routing.shard_links.get(&part.shard));
+            let parts = pending.scatter.parts.iter();
+            let shard_links = parts.filter_map(|part| routing.shard_links.get(&part.shard));
             let earliest = since + timing.request;
             // A busy node is no reason to wait for a shard that is down.
             let is_lost = earliest <= now

@@ -16,12 +16,12 @@ use base::{
     members::Votes,
     record::NodeId,
     shards::{ShardId, ShardState, TargetAssignment},
-    time::Instant,
+    time::{Earliest, Instant},
 };
 use data::{crossings::Crossings, store::strong::Tables};
 use net::Target;
 use std::sync::Arc;
-use strong::{Engine, Turn};
+use strong::{Engine, Sessions, Turn};
 
 /// Borrows what chooses the shard for a request, and leaves the router free to be changed.
 macro_rules! routing {
@@ -107,11 +107,9 @@ impl Shards {
                 && assignment.catalog.is_whole()
                 && assignment.targets.slots() == slots
         };
-        let joined = self
-            .invited
-            .take()
-            .filter(may_join)
-            .map(|(id, assignment)| ShardState::new(id, turn.rng.bits(), assignment));
+        let invitation = self.invited.take().filter(may_join);
+        let joined =
+            invitation.map(|(id, assignment)| ShardState::new(id, turn.rng.bits(), assignment));
         strong.writer(turn).change_shard_state(|shard_state| {
             let Some(shard_state) = shard_state else { return joined };
             if let Some(again) = joined.filter(|next| may_join_again(shard_state, &next.assignment))
@@ -205,11 +203,9 @@ impl Shards {
                 self.is_dirty = true;
             }
         }
-        let is_due = [self.shard_links.due_at(), self.router.due_at]
-            .into_iter()
-            .flatten()
-            .any(|due| due <= now);
-        if std::mem::take(&mut self.is_dirty) || is_due || strong.sessions.has_routed() {
+        let due_at = Earliest::of(self.shard_links.due_at(), self.router.due_at);
+        let is_due = due_at.is_some_and(|at| at <= now);
+        if std::mem::take(&mut self.is_dirty) || is_due || !strong.sessions.routed.is_empty() {
             self.run_shard_links(now, (local_status, reached), strong, merging);
         }
     }
@@ -233,7 +229,7 @@ impl Shards {
     ) {
         if std::mem::take(&mut self.needs_list)
             || self.needs_update
-            || (self.shard_links.is_empty() && strong.sessions.has_routed())
+            || (self.shard_links.is_empty() && !strong.sessions.routed.is_empty())
         {
             self.list_shard_links(now, local_status, strong);
         }
@@ -242,7 +238,7 @@ impl Shards {
         let subscriptions = &mut strong.feeds.subscriptions;
         self.incoming.run((now, &self.timing), &mut self.shard_links, subscriptions);
         self.caches.run(self.me(), &mut self.shard_links, local_status.trackers);
-        self.run_router(now, reached, local_status.trackers, strong, merging);
+        self.run_router(now, reached, local_status.trackers, &mut strong.sessions, merging);
         // Run the timers again, because a shard link with pending requests pings more often.
         self.shard_links.run_timers(now, &self.timing);
         self.shard_links.end_turn(|link| self.links.mark_dirty(link));
@@ -254,38 +250,33 @@ impl Shards {
         now: Instant,
         reached: LocalAddress<'_>,
         trackers: &Trackers,
-        strong: &mut Engine,
+        sessions: &mut Sessions,
         merging: &mut Merging<'_>,
     ) {
         let routing = &routing!(self, now);
-        let overdue = self.router.run_timers(routing, strong, self.busy_at);
+        let overdue = self.router.run_timers(routing, sessions, self.busy_at);
         self.cancel(overdue);
-        while let Some(client) = self.router.poll_runnable(strong) {
+        while let Some(client) = self.router.poll_runnable(sessions) {
             let routing = &routing!(self, now);
-            match self.router.begin_round(routing, strong, client, reached, merging) {
+            match self.router.begin_round(routing, sessions, client, reached, merging) {
                 Round::Nothing => {}
                 Round::Parts(parts) => {
-                    let (me, Some(routed)) = (self.me(), strong.sessions.routed(client, now))
-                    else {
-                        continue;
-                    };
+                    let Some(routed) = sessions.routed(client, now) else { continue };
+                    let me = self.me();
                     let has_reader = routed.batch.requests.context.reader.is_some();
                     for (mut part, mut requests) in parts {
                         let Some(shard_link) = self.shard_links.get_mut(&part.shard) else {
                             continue;
                         };
                         let to = (part.shard, part.shard == me, &mut *shard_link);
-                        part.is_tracked = self.caches.before_send(
-                            (client, trackers),
-                            to,
-                            (&mut requests, has_reader),
-                        );
+                        let batch = (&mut requests, has_reader);
+                        part.is_tracked = self.caches.before_send((client, trackers), to, batch);
                         if let Some(number) = shard_link.send(client, &requests, routed.wait) {
                             part.number = number;
                             self.router.on_sent(client, part);
                         }
                     }
-                    self.router.end_round(&routing!(self, now), strong, client, merging);
+                    self.router.end_round(&routing!(self, now), sessions, client, merging);
                 }
                 Round::Unblock(shard, number) => {
                     self.shard_links.ask(shard, &Question::EndWait { number });
@@ -306,7 +297,7 @@ impl Shards {
     /// Keeps one shard link for each shard of the assignment, unless the first shard is alone and nothing is left to
     /// relay.
     fn list_shard_links(&mut self, now: Instant, local_status: LocalStatus<'_>, strong: &Engine) {
-        let has_routed = strong.sessions.has_routed();
+        let has_routed = !strong.sessions.routed.is_empty();
         let (me, Some(assignment)) = (self.me(), &self.assignment) else { return };
         self.incoming.set_own_id(now, me, &mut self.shard_links);
         self.incoming.list(assignment, &self.owners, &strong.feeds.subscriptions);

@@ -136,7 +136,7 @@ mod tests {
             };
             tables.apply_at(change, None);
             mismatches.take(change);
-            assert_eq!(mismatches.count, tables.skipped(), "{change:?}");
+            assert_eq!(mismatches.count, tables.skipped, "{change:?}");
         }
         assert!((2000..15_000).contains(&mismatches.count), "{}", mismatches.count);
     }

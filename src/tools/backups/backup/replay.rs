@@ -232,11 +232,11 @@ impl<'a> Replayer<'a> {
             }
             _ => return sinks.change(change),
         };
-        let skipped = tables.skipped();
+        let skipped = tables.skipped;
         tables.apply_at(change, None);
         match tables.keys.get(db, key) {
             Some(record) => unfold(tables, (db, record), |change| sinks.change(change))?,
-            None if tables.skipped() == skipped => sinks.change(deletion)?,
+            None if tables.skipped == skipped => sinks.change(deletion)?,
             None => {}
         }
         tables.apply_at(deletion, None);
@@ -313,7 +313,7 @@ impl<'a> Replayer<'a> {
         let store = std::mem::replace(&mut self.store, Store::new(1, 0, self.seed));
         records(&store).try_for_each(|record| self.take(Entry::Record(record)))?;
         let tables = std::mem::replace(&mut self.tables, Tables::new(1, self.seed));
-        self.mismatches += tables.skipped();
+        self.mismatches += tables.skipped;
         if let Some(sinks) = self.sinks.take() {
             let skipped =
                 sinks.drain(StrongFormat::ALL_KEYS, 0.0, 0.0, &mut |state, _| match state {
@@ -337,7 +337,7 @@ impl<'a> Replayer<'a> {
         visit: &mut VisitKey<'_>,
     ) -> io::Result<u64> {
         let Self { folder, memory_max, store, tables, parts, flushed, groups, links, .. } = self;
-        let mut mismatches = self.mismatches + tables.skipped();
+        let mut mismatches = self.mismatches + tables.skipped;
         if let Some(sinks) = self.sinks {
             mismatches += sinks.drain(strong, done, 0.0, visit)?;
         }
@@ -457,7 +457,7 @@ fn unfold(
     mut visit: impl FnMut(Change<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut visited = Ok(());
-    tables.keys.unfold(db, record, |change| {
+    data::store::strong::unfold(&tables.keys, db, record, |change| {
         if visited.is_ok() {
             visited = visit(change);
         }
@@ -649,7 +649,7 @@ mod tests {
                     .unwrap(),
                 mismatches
             );
-            assert_eq!((restored.digest(), restored.skipped()), (tables.digest(), 0));
+            assert_eq!((restored.digest(), restored.skipped), (tables.digest(), 0));
         }
     }
 

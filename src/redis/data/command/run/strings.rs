@@ -152,7 +152,7 @@ pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     reply.array(keys.len());
     let some = &mut Prefetched::new();
     while !keys.is_empty() {
-        tx.prefetch(keys.iter(), some);
+        tx.peek_tables().keys.prefetch_in(tx.db, keys.iter(), some);
         for key in some.iter() {
             let value = tx.read(*key).ok().flatten().map(|held| held.value);
             let was_small = size <= UNCHECKED_SIZE_MAX;
@@ -223,7 +223,7 @@ fn put_expiring(tx: &mut Tx<'_>, key: Key<'_>, value: &[u8], expiry: Expiry) {
 fn put_all(tx: &mut Tx<'_>, mut pairs: Args<'_>) {
     let keys = &mut Prefetched::new();
     while !pairs.is_empty() {
-        tx.prefetch(pairs.pairs().map(|(key, _)| key), keys);
+        tx.peek_tables().keys.prefetch_in(tx.db, pairs.pairs().map(|(key, _)| key), keys);
         keys.iter().zip(pairs.pairs()).for_each(|(key, (_, value))| tx.overwrite(*key, value));
         pairs = pairs.from(2 * keys.len());
     }

@@ -41,12 +41,12 @@ pub fn run_turn(
         tables.cursors.expire(now.wall_ms);
     }
     let of_searches = Slice { steps: Pace::search_steps(slice), clock, size_left };
-    if tables.indexes().has_work() { update_all(tables, now, slice, of_searches) } else { None }
+    if tables.indexes.has_work() { update_all(tables, now, slice, of_searches) } else { None }
 }
 
 /// Indexes the changed keys with the steps that they have earned, in all but the costly indexes.
 pub fn index_changes(tables: &mut Tables, wall_ms: u64, slice: usize) {
-    if !tables.indexes().has_work() {
+    if !tables.indexes.has_work() {
         return;
     }
     tables.update_indexes(|tables, indexes| {

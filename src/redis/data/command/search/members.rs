@@ -54,7 +54,7 @@ pub(super) fn find(tx: &mut Tx<'_>, definition: &Definition) -> Checked<'static,
 }
 
 fn ready<'t>(tables: &'t Tables, definition: &Definition) -> Option<&'t LocalIndex> {
-    tables.indexes().get(definition.name()).filter(|index| matches!(index.state, IndexState::Ready))
+    tables.indexes.get(definition.name()).filter(|index| matches!(index.state, IndexState::Ready))
 }
 
 fn listed(index: &LocalIndex, tables: &Tables) -> Vec<Vec<u8>> {
@@ -72,7 +72,7 @@ fn has_expired(index: &LocalIndex, tables: &Tables, key: &[u8]) -> bool {
 
 /// Scans all keys, or those of the next slice.
 fn scanned(tx: &Tx<'_>, definition: &Definition, is_sliced: bool) -> Checked<'static, Members> {
-    let index = tx.peek_tables().indexes().get(definition.name());
+    let index = tx.peek_tables().indexes.get(definition.name());
     let (number, removal_steps) =
         index.map_or((0, 0), |index| (index.number, index.contents.removal_steps()));
     let next = tx.options.block_state.and_then(|state| decode(state, number)).unwrap_or_default();

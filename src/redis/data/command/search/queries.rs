@@ -140,7 +140,7 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
         return Ok(());
     }
     let tables = tx.peek_tables();
-    let index = &tables.indexes().all[at].contents;
+    let index = &tables.indexes.all[at].contents;
     let document = &|key: &[u8]| tables.keys.shared_key(StrongDb::FIRST, key);
     let view = View { query: &query, document, meter: &PausingMeter::never(&tx.meter) };
     let unwritten = tx.meter.killable(|| view.run(index, args, reply));
@@ -161,7 +161,7 @@ pub(super) fn cursor<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWrite
 /// Checks a request. Also returns the position of its index.
 fn prepare<'a>(tx: &Tx<'_>, called: &Spec, args: Args<'a>) -> Checked<'a, (usize, Query)> {
     let (tables, name) = (tx.peek_tables(), word(args, 1));
-    let Some(at) = tables.indexes().position_of(name).filter(|_| tx.db == StrongDb::FIRST) else {
+    let Some(at) = tables.indexes.position_of(name).filter(|_| tx.db == StrongDb::FIRST) else {
         return Err(if called.name == "ft.info" {
             Fixed(NOT_FOUND)
         } else if tx.db != StrongDb::FIRST {
@@ -170,7 +170,7 @@ fn prepare<'a>(tx: &Tx<'_>, called: &Spec, args: Args<'a>) -> Checked<'a, (usize
             CommandError::Word("", name, ": no such index")
         });
     };
-    let index = &tables.indexes().all[at];
+    let index = &tables.indexes.all[at];
     let query = Query {
         kind: documents::kind_of(index.definition()),
         wall_ms: tx.options.wall_ms,
@@ -218,7 +218,7 @@ fn follow(
     reply: &mut ReplyWriter<'_>,
     has_paused: bool,
 ) -> bool {
-    if tx.peek_tables().indexes().searches.is_running(&ticket) {
+    if tx.peek_tables().indexes.searches.is_running(&ticket) {
         tx.request.await_index(Some(ticket));
         return true;
     }

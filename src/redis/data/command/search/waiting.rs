@@ -34,7 +34,7 @@ pub(crate) fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool 
         if called.name == "ft.info" { LocalIndex::is_frozen } else { LocalIndex::is_behind };
     called.reads_index()
         && !planted(Mutant::SearchesPartialIndex)
-        && tables.indexes().get(word(args, 1)).is_some_and(waits)
+        && tables.indexes.get(word(args, 1)).is_some_and(waits)
 }
 
 /// Whether the running request can wait for a search. A transaction, a script and a follower's request can't.
@@ -51,7 +51,7 @@ pub(super) fn search_slice(tx: &Tx<'_>) -> Slice {
 pub(super) fn catch_up(tx: &mut Tx<'_>, called: &Spec, args: Args<'_>) -> Checked<'static, bool> {
     let name = word(args, 1);
     tx.follow_definitions();
-    let index = tx.peek_tables().indexes().get(name);
+    let index = tx.peek_tables().indexes.get(name);
     let state = index.map(|index| (index.number, index.is_behind()));
     match state.zip(tx.request.nesting.as_ref().map(|nesting| nesting.first_own_index)) {
         Some(((number, is_behind), first_own)) if number >= first_own || !is_behind => {
@@ -60,7 +60,7 @@ pub(super) fn catch_up(tx: &mut Tx<'_>, called: &Spec, args: Args<'_>) -> Checke
         _ => run_slice(tx, name),
     }
     let tables = tx.peek_tables();
-    if called.name != "ft.info" && tables.indexes().get(name).is_some_and(LocalIndex::has_failed) {
+    if called.name != "ft.info" && tables.indexes.get(name).is_some_and(LocalIndex::has_failed) {
         return Err(Fixed(FAILED));
     }
     let waits = must_wait(tables, called, args);

@@ -4,16 +4,13 @@ use std::num::NonZeroU64;
 
 use super::{
     Expired, Tx,
-    keys::{Place, WRONG_TYPE},
+    keys::{Checked, Place, WRONG_TYPE},
     outcome::TURN_KEYS,
 };
 use crate::{
-    command::{
-        CommandError,
-        types::{
-            hashes,
-            propagation::{Edited, encode_note},
-        },
+    command::types::{
+        hashes,
+        propagation::{Edited, encode_note},
     },
     messages::Events,
     store::{
@@ -37,8 +34,6 @@ use base::{
     proto::reply::ReplyWriter,
     record::Version,
 };
-
-type Checked<T> = Result<T, CommandError<'static>>;
 
 /// The work of removing one expired field, in key lookups. It is set high, so that mass expiry takes about a
 /// millisecond of each turn.
@@ -193,9 +188,8 @@ impl Tx<'_> {
     #[inline(always)]
     fn of_kind(&self, found: Option<Found>, kind: Kind) -> Checked<Option<Collection<'_>>> {
         let Some(found) = found else { return Ok(None) };
-        let held =
-            self.tables.keys.collection(self.db, found).filter(|held| held.head.kind == kind);
-        let held = held.ok_or(WRONG_TYPE)?;
+        let held = self.tables.keys.collection(self.db, found);
+        let held = held.filter(|held| held.head.kind == kind).ok_or(WRONG_TYPE)?;
         Ok(Some(if kind == Kind::Hash { self.as_of_now(held) } else { held }))
     }
 
@@ -240,11 +234,8 @@ impl Tx<'_> {
         edit: &mut Edit,
         command: impl IntoIterator<Item = &'w [u8]>,
     ) {
-        if !self.options.propagates
-            || !self.options.leads()
-            || edit.is_empty()
-            || self.peek(key).is_none()
-        {
+        let propagates = self.options.propagates && self.options.leads();
+        if !propagates || edit.is_empty() || self.peek(key).is_none() {
             return self.edit(key, head, edit);
         }
         encode_note(self.changes, |commands| commands.command(&Vec::from_iter(command)));
@@ -416,12 +407,9 @@ impl Tx<'_> {
     /// Like [`Tx::note_loss_if_large`], for an edit. One of a hash with expiring fields may be their expiry.
     #[cold]
     fn note_large_edit(&mut self, key: Key<'_>) {
-        if let Some(found) = self.tables.keys.find(self.db, key)
-            && self
-                .tables
-                .keys
-                .collection(self.db, found)
-                .is_some_and(|held| held.head.deadline.is_none())
+        let keys = &self.tables.keys;
+        if let Some(found) = keys.find(self.db, key)
+            && keys.collection(self.db, found).is_some_and(|held| held.head.deadline.is_none())
         {
             self.note_loss_if_large(found);
         }
@@ -452,13 +440,8 @@ impl Tx<'_> {
     pub(crate) fn set_deadline(&mut self, key: Key<'_>, at_ms: Option<NonZeroU64>) {
         let Some(held) = self.tables.keys.edited(self.db, key) else { return };
         let base = Base::of(held.stamp.0);
-        self.change(Some(key), |db, version| Change::Deadline {
-            db,
-            version,
-            key: key.bytes,
-            base,
-            at_ms,
-        });
+        let (hashed, key) = (Some(key), key.bytes);
+        self.change(hashed, |db, version| Change::Deadline { db, version, key, base, at_ms });
     }
 
     /// Handles a hash that has reached its deadline. The leader logs a later deadline, which expires all fields that

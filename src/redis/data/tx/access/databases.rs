@@ -8,7 +8,7 @@ use crate::audit::{Flush, FlushKind};
 use crate::messages::Events;
 use crate::store::{
     PageCursor,
-    strong::{Change, Following, Indexes, Libraries, Library, StrongDb, Tables},
+    strong::{Change, Following, Indexes, Libraries, Library, StrongDb, Tables, unfold},
 };
 use crate::tx::removal::IndexDrop;
 use base::{
@@ -54,7 +54,7 @@ impl Tx<'_> {
         let mut kept = Vec::new();
         let is_whole = spared.iter().all(|slot| {
             let rest = tables.keys.page_records(db, slot, PageCursor::default(), |record| {
-                tables.keys.unfold(db, record, |change| change.encode(&mut kept));
+                unfold(&tables.keys, db, record, |change| change.encode(&mut kept));
                 kept.len() <= count * DELETION_SIZE
             });
             rest.is_none()
@@ -251,7 +251,7 @@ impl Tx<'_> {
     /// Begins and drops indexes, so that they match their definitions.
     #[inline]
     pub(crate) fn follow_definitions(&mut self) {
-        if self.tables.indexes().is_outdated() {
+        if self.tables.indexes.is_outdated() {
             self.tables.update_indexes(|_, _| {});
         }
     }
@@ -277,9 +277,8 @@ impl Tx<'_> {
     pub(crate) fn drop_index(&mut self, name: &[u8], documents: &[Vec<u8>], are_last: bool) {
         let is_whole = are_last && self.caller.asked.is_none();
         // A source drops an index whenever it changes one, which is nothing to undo.
-        let is_noted = (is_whole || !documents.is_empty())
-            && self.options.leads()
-            && !self.following().is_on();
+        let has_effect = is_whole || !documents.is_empty();
+        let is_noted = has_effect && self.options.leads() && !self.following().is_on();
         if is_noted {
             IndexDrop::Begin(name).encode(self.changes);
         }
@@ -307,8 +306,8 @@ impl Tx<'_> {
 impl Tx<'_> {
     /// Makes the replies wait for the commit of the users that this shard goes by (L3).
     pub(crate) fn see_users(&mut self) {
-        let shard_state = self.tables.metadata.logged_shard_state().map(|(version, _)| *version);
-        self.outcome.see(self.tables.metadata.users().changed.max(shard_state.unwrap_or_default()));
+        let metadata = &self.tables.metadata;
+        self.outcome.see(metadata.users().changed.max(metadata.shard_state_version()));
     }
 
     #[must_use]

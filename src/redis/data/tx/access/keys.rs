@@ -10,11 +10,11 @@ use crate::{
     store::{
         Key,
         sequence::Steps,
-        strong::{Change, Found, KeyHeader, Kind, Prefetched},
+        strong::{Change, Found, KeyHeader, Kind, record},
     },
     tx::removal::Removal,
 };
-use base::record::{Db, Record};
+use base::record::Record;
 
 /// A value of at least this size is sent straight from the table. Copying a shorter one is cheaper than the separate
 /// system call that it would need in a pipeline.
@@ -23,7 +23,8 @@ pub(super) const WRONG_TYPE: CommandError<'static> =
     CommandError::Fixed("WRONGTYPE Operation against a key holding the wrong kind of value");
 
 /// The result of looking up a string: `None` if the key is absent, and an error if it holds a collection.
-type Looked<'t> = Result<Option<Held<'t>>, CommandError<'static>>;
+type Looked<'t> = Checked<Option<Held<'t>>>;
+pub(super) type Checked<T> = Result<T, CommandError<'static>>;
 
 /// Where a key is in its table, and whether it has expired (`is_over`). Valid only until the next change.
 #[derive(Clone, Copy, Debug)]
@@ -129,7 +130,7 @@ impl Tx<'_> {
         &mut self,
         key: Key<'_>,
         show: impl FnOnce(Option<&[u8]>),
-    ) -> Result<(), CommandError<'static>> {
+    ) -> Checked<()> {
         let usual = self.tables.keys.record_of(self.db, key).filter(|record| {
             !self.is_restricted
                 && record.expires_at_ms.is_none_or(|end| end > self.due_ms)
@@ -146,11 +147,7 @@ impl Tx<'_> {
         Ok(())
     }
 
-    fn read_rare_reply(
-        &mut self,
-        key: Key<'_>,
-        show: impl FnOnce(Option<&[u8]>),
-    ) -> Result<(), CommandError<'static>> {
+    fn read_rare_reply(&mut self, key: Key<'_>, show: impl FnOnce(Option<&[u8]>)) -> Checked<()> {
         if self.is_leaderless() {
             show(self.records().read(key.bytes).map(|held| held.value));
             return Ok(());
@@ -164,15 +161,11 @@ impl Tx<'_> {
         &mut self,
         key: Key<'_>,
         show: impl FnOnce(Option<&[u8]>),
-    ) -> Result<(), CommandError<'static>> {
+    ) -> Checked<()> {
         self.reply_at(self.tables.keys.find(self.db, key), show)
     }
 
-    fn reply_at(
-        &mut self,
-        found: Option<Found>,
-        show: impl FnOnce(Option<&[u8]>),
-    ) -> Result<(), CommandError<'static>> {
+    fn reply_at(&mut self, found: Option<Found>, show: impl FnOnce(Option<&[u8]>)) -> Checked<()> {
         let is_large =
             self.string(found, true)?.is_some_and(|held| held.value.len() >= SHARED_SIZE_MIN);
         let is_shared = is_large && self.caller.may_share && self.request.nesting.is_none();
@@ -189,8 +182,8 @@ impl Tx<'_> {
     pub(crate) fn read_count(
         &mut self,
         key: Key<'_>,
-        estimate: fn(&[u8]) -> Result<i64, CommandError<'static>>,
-    ) -> Result<i64, CommandError<'static>> {
+        estimate: fn(&[u8]) -> Checked<i64>,
+    ) -> Checked<i64> {
         let Some(found) = self.look_up(key) else { return Ok(0) };
         let Record { version, value: Some(value), is_collection: false, .. } =
             self.tables.keys.record(self.db, found)
@@ -205,23 +198,12 @@ impl Tx<'_> {
         Ok(count)
     }
 
-    /// Prefetches the records of the first few `keys` into the CPU cache, and puts the hashed keys into `hashed`.
-    #[inline]
-    pub(crate) fn prefetch<'k>(
-        &self,
-        keys: impl Iterator<Item = &'k [u8]>,
-        hashed: &mut Prefetched<'k>,
-    ) {
-        self.tables.keys.prefetch_in(self.db, keys, hashed);
-    }
-
     /// Returns the string at `found`. If `is_whole` is true, the command processes the whole value, which counts as
     /// work.
     #[inline(always)]
     fn string(&mut self, found: Option<Found>, is_whole: bool) -> Looked<'_> {
-        let Some(record) = found.map(|found| self.tables.keys.record(self.db, found)) else {
-            return Ok(None);
-        };
+        let Some(found) = found else { return Ok(None) };
+        let record = self.tables.keys.record(self.db, found);
         self.outcome.work.bytes += record.value.filter(|_| is_whole).map_or(0, <[u8]>::len);
         if record.is_collection { Err(WRONG_TYPE) } else { Ok(Held::of(&record, 0)) }
     }
@@ -323,14 +305,7 @@ impl Tx<'_> {
     ) {
         let Some(version) = self.next_version() else { return };
         self.outcome.work.bytes += value.len();
-        let record = Record {
-            db: Db::STRONG,
-            key: key.bytes,
-            version,
-            expires_at_ms,
-            value: Some(value),
-            is_collection,
-        };
+        let record = record(key, (version, expires_at_ms), value, is_collection);
         Change::encode_put(self.db, self.tables.put_at(self.db, key, found, &record), self.changes);
         self.on_change(key);
         if found.is_none() {

@@ -100,8 +100,7 @@ impl<'a> Tx<'a> {
         options.waiters = options.waiters.filter(|waiters| !waiters.is_empty());
         let is_sharded = tables.metadata.sharded().is_some();
         // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
-        let saw =
-            tables.metadata.logged_shard_state().map_or(Version::NONE, |(version, _)| *version);
+        let saw = tables.metadata.shard_state_version();
         Self {
             is_sharded,
             is_guarded: is_sharded

@@ -19,10 +19,8 @@ use base::{
 impl Tx<'_> {
     /// Returns the slots that a command on all keys applies to, or `None` for all slots.
     pub(crate) fn shown_slots(&self) -> Option<SlotSet> {
-        self.caller
-            .asked
-            .cloned()
-            .or_else(|| self.tables.metadata.sharded().map(ShardState::served))
+        let served = || self.tables.metadata.sharded().map(ShardState::served);
+        self.caller.asked.cloned().or_else(served)
     }
 
     /// Whether a command may read all keys that start with `prefix`, without having named them.
@@ -56,11 +54,8 @@ impl Tx<'_> {
             Change::Copy { from: (other, source, copied), .. } => {
                 self.db = other;
                 self.tables.keys.get(other, source)?;
-                self.log_copy(
-                    self.tables.keys.key(source),
-                    (db, key),
-                    copied == Copied::MovedString,
-                );
+                let source = self.tables.keys.key(source);
+                self.log_copy(source, (db, key), copied == Copied::MovedString);
             }
             Change::Deadline { at_ms, .. } => {
                 self.tables.keys.edited(db, key)?;
@@ -75,11 +70,8 @@ impl Tx<'_> {
             }
             Change::Expire { at_ms, .. } => found.map(|_| self.set_expiry(key, at_ms))?,
             Change::Put { record, .. } => {
-                self.put_record(
-                    (key, found),
-                    (record.value?, record.is_collection),
-                    record.expires_at_ms,
-                );
+                let value = (record.value?, record.is_collection);
+                self.put_record((key, found), value, record.expires_at_ms);
             }
             Change::Splice { offset, bytes, .. } => self.splice((key, 0), offset as usize, bytes),
             Change::Flush { .. }

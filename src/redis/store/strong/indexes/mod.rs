@@ -160,7 +160,8 @@ impl Indexes {
         std::mem::take(&mut self.has_new_ending)
     }
 
-    pub(super) fn cancel_searches(&mut self) {
+    /// See [`Searches::cancel`].
+    pub fn cancel_searches(&mut self) {
         if self.searches.has_work() {
             self.searches.cancel();
             self.on_ending();

@@ -7,7 +7,7 @@ use crate::{
     arena::CELL_SIZE_MAX,
     key::{Key, PREFETCH_MAX},
     large::Large,
-    sequence::Steps,
+    sequence::{Prefetch, Steps},
     strong::{
         change::{Change, Copied, StrongDb},
         collection::{has_deadline, is_of_module},
@@ -16,7 +16,7 @@ use crate::{
         features::Feature,
         following::Following,
         header::KeyHeader,
-        keys::Binding,
+        keys::{Binding, Keys, record},
         libraries::Library,
         metadata::Metadata,
         old_values::OldValues,
@@ -28,7 +28,7 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
-    record::{Db, Encoded, Record, VALUE_SIZE_MAX, Version},
+    record::{Encoded, Record, VALUE_SIZE_MAX, Version},
     shards::ShardState,
 };
 
@@ -39,16 +39,12 @@ impl Tables {
     pub fn apply_all(&mut self, changes: &[u8], mut on_note: impl FnMut(&mut Self, &[u8])) -> bool {
         let mut changes = Change::all(changes).peekable();
         while changes.peek().is_some() {
-            let Some(some) = changes
-                .by_ref()
-                .take(PREFETCH_MAX)
-                .collect::<Option<SmallVec<[_; PREFETCH_MAX]>>>()
-            else {
-                return false;
-            };
+            let some: Option<SmallVec<[_; PREFETCH_MAX]>> =
+                changes.by_ref().take(PREFETCH_MAX).collect();
+            let Some(some) = some else { return false };
             let hashed = self.keys.prefetch(some.iter().filter_map(Change::key));
             if self.features.has(Feature::Collections) {
-                self.keys.prefetch_edits(&some, &hashed);
+                prefetch_edits(&self.keys, &some, &hashed);
             }
             let mut hashed = hashed.iter().copied();
             for change in some {
@@ -91,7 +87,7 @@ impl Tables {
             }
             (Change::Copy { db, version, from: (other, source, copied), .. }, Some(key)) => {
                 if let Copied::Collection(base) = copied {
-                    self.copy_collection((db, key), version, (other, source, base));
+                    self.store_again((other, source, base), ((db, key), version), Some);
                 } else {
                     self.copy_string((db, key), version, (other, self.keys.key(source), copied));
                 }
@@ -153,7 +149,8 @@ impl Tables {
     fn put_large(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, record: &Large) {
         self.save(db, key, found, record.bytes().len());
         self.announce(db, key, record.record().version);
-        self.keys.put_large(db, key, found, record);
+        let hashing = (self.keys.slots(), self.keys.seed);
+        self.keys.change(db, |database| database.put_large(key, found, record, hashing));
     }
 
     /// Finds up to about `most` keys that have expired or have reached their deadline, in the slots that this shard
@@ -165,7 +162,7 @@ impl Tables {
         most: usize,
         found: &mut Vec<(StrongDb, Vec<u8>)>,
     ) -> bool {
-        let is_served = |slot| self.metadata.shard_state().is_none_or(|own| own.serves(slot));
+        let is_served = |slot| self.metadata.serves(slot);
         self.keys.sweep(wall_ms, most, is_served, |db, key| found.push((db, key.to_vec())))
     }
 
@@ -229,7 +226,7 @@ impl Tables {
 
     fn delete(&mut self, db: StrongDb, key: Key<'_>, version: Version) {
         self.remove(db, key);
-        self.keys.on_deleted(db, key, version);
+        self.keys.deletions.note((db.number(), key), version, self.keys.slots());
         self.version = version;
     }
 
@@ -240,7 +237,8 @@ impl Tables {
         }
         self.save(db, key, Some(found), 0);
         self.mark_for_indexes(db, key);
-        self.keys.remove(db, key, found);
+        let seed = self.keys.seed;
+        self.keys.change(db, |database| database.remove(key, found, seed));
     }
 
     /// Applies the `Change::Copy` of a string. If a repair has lost the source, the destination is deleted, because its
@@ -289,7 +287,8 @@ impl Tables {
         }
         self.show_to_snapshots(other, source, found);
         let mut large = self.keys.database(other).large(found).expect("a large record").clone();
-        self.keys.remove(other, source, found);
+        let seed = self.keys.seed;
+        self.keys.change(other, |database| database.remove(source, found, seed));
         let old_version = large.record().version;
         large.rename(key.bytes, version);
         self.put_large(db, key, self.keys.find(db, key), &large);
@@ -313,19 +312,10 @@ impl Tables {
             return self.skip(version);
         }
         let expires_at_ms = end(current.and_then(|current| current.expires_at_ms));
-        let size = current
-            .and_then(|current| current.value)
-            .map_or(0, <[u8]>::len)
-            .max(offset + bytes.len());
+        let old = current.and_then(|current| current.value).unwrap_or_default();
+        let size = old.len().max(offset + bytes.len());
         self.features.add_if(Feature::LargeValues, size > VALUE_SIZE_MAX);
-        let part = Record {
-            db: Db::STRONG,
-            key: key.bytes,
-            version,
-            expires_at_ms,
-            value: Some(bytes),
-            is_collection: false,
-        };
+        let part = record(key, (version, expires_at_ms), bytes, false);
         self.patch(db, key, found, &Patch { part, offset, size });
     }
 
@@ -340,7 +330,7 @@ impl Tables {
                 }
                 self.show_to_snapshots(db, key, found);
                 self.announce(db, key, patch.part.version);
-                self.keys.patch(db, key, found, patch);
+                self.keys.change(db, |database| database.patch(key, found, patch));
             }
             Some(_) | None => {
                 let old = current.and_then(|current| current.value).unwrap_or_default();
@@ -369,10 +359,8 @@ impl Tables {
         let before = self.metadata.shard_state().map(ShardState::served);
         self.set_metadata(Feature::ShardState, version, change);
         if let Some((before, new)) = before.zip(self.metadata.shard_state()) {
-            new.served()
-                .without(&before)
-                .iter()
-                .for_each(|slot| self.keys.on_slot_gained(slot, version));
+            let gained = new.served().without(&before);
+            gained.iter().for_each(|slot| self.keys.on_slot_gained(slot, version));
         }
     }
 
@@ -407,13 +395,6 @@ impl Tables {
     /// Rolls back all changes since `savepoint`. No open snapshot may have started after the savepoint.
     pub fn undo_to(&mut self, savepoint: Savepoint) {
         let kept = planted(Mutant::UndoSkipsIndexes).then(|| self.indexes.clone());
-        self.undo_changes(savepoint);
-        if let Some(kept) = kept {
-            self.indexes = kept;
-        }
-    }
-
-    fn undo_changes(&mut self, savepoint: Savepoint) {
         let keeps_undo = std::mem::take(&mut self.old_values.keeps_undo);
         while self.old_values.undo.end() > savepoint.undo
             && let Some(step) = self.old_values.undo.pop()
@@ -427,7 +408,8 @@ impl Tables {
                     both.into_iter().for_each(|(db, old)| _ = self.bind(db, old));
                 }
                 UndoEntry::MoveBack(db, key, to) => {
-                    self.keys.move_back(db, self.keys.key(&key), to)
+                    let key = self.keys.key(&key);
+                    self.keys.change(db, |database| database.move_back(key, to));
                 }
                 UndoEntry::Patch(db, bytes) => {
                     let patch = Patch::decode(&bytes).expect("a patch was written there");
@@ -451,11 +433,8 @@ impl Tables {
                     self.put_large(db, key, self.keys.find(db, key), &record);
                 }
                 UndoEntry::Rename((db, key), (other, source), version) => {
-                    self.move_large_back(
-                        (db, self.keys.key(&key)),
-                        (other, self.keys.key(&source)),
-                        version,
-                    );
+                    let (key, source) = (self.keys.key(&key), self.keys.key(&source));
+                    self.move_large_back((db, key), (other, source), version);
                 }
                 UndoEntry::RestoreKept(_, _, Kept::Library(..)) => {
                     self.metadata.restore(step);
@@ -474,6 +453,9 @@ impl Tables {
         self.keys.on_undone(savepoint.version);
         self.estimates.undo(savepoint.version);
         (self.version, self.old_values.keeps_undo) = (savepoint.version, keeps_undo);
+        if let Some(kept) = kept {
+            self.indexes = kept;
+        }
     }
 
     /// Undoes [`Tables::move_large`]. The destination keeps its bucket and gets an empty string, which the next undo
@@ -553,4 +535,19 @@ impl Tables {
         let OldValues { snapshots, garbage, .. } = &mut self.old_values;
         snapshots.remove(snapshot.0).end(&mut self.keys, garbage);
     }
+}
+
+/// Prefetches the places of the edits among `changes`. `hashed` are the keys of the changes that have one.
+fn prefetch_edits(keys: &Keys, changes: &[Change<'_>], hashed: &[Key<'_>]) {
+    let (mut prefetch, mut last, mut edited) = (Prefetch::default(), None, None);
+    for (change, key) in changes.iter().filter(|change| change.key().is_some()).zip(hashed) {
+        let Change::Edit { db, steps, .. } = *change else { continue };
+        if last.replace((db, key.hash())) != Some((db, key.hash())) {
+            edited = keys.large_tree(db, *key).map(|(_, tree)| (tree, tree.len()));
+        }
+        if let Some((tree, len)) = &mut edited {
+            prefetch.add_edit(tree, len, steps);
+        }
+    }
+    prefetch.load();
 }

@@ -11,13 +11,13 @@ use crate::{
     strong::{
         change::{Base, StrongDb},
         collection::{CollectionHeader, Kind, PACKED_SIZE_MAX, Storage},
-        keys::{EditTarget, Stamp},
+        keys::{EditTarget, Stamp, record},
         old_values::OldValues,
         undo::Kept,
         whole::SharedValue,
     },
 };
-use base::record::{Db, Record, Version};
+use base::record::Version;
 
 /// An edit that removes more than one in this many elements changes most leaves, so its undo is a clone of the tree.
 const COPIED_PART: usize = 8;
@@ -27,17 +27,6 @@ const INVERSE_SIZE_MAX: usize = 1 << 30;
 
 /// A buffer for the value of a record that holds its elements inline.
 type Packed = SmallVec<[u8; 2048]>;
-
-const fn record<'a>(key: Key<'a>, (version, expires_at_ms): Stamp, value: &'a [u8]) -> Record<'a> {
-    Record {
-        db: Db::STRONG,
-        key: key.bytes,
-        version,
-        expires_at_ms,
-        value: Some(value),
-        is_collection: true,
-    }
-}
 
 impl Tables {
     /// Stores a new collection. Returns its encoded record, and whether that contains the elements that `steps` create.
@@ -58,7 +47,7 @@ impl Tables {
             self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX).unwrap_or_default();
         let is_whole = !pack.is_empty();
         head.value(Storage::Packed(pack), value);
-        (self.put(db, key, &record(key, stamp, value)), is_whole)
+        (self.put(db, key, &record(key, stamp, value, true)), is_whole)
     }
 
     /// Applies an edit from the log. An edit that was made for a different state of its key is counted as skipped, and
@@ -102,7 +91,7 @@ impl Tables {
         if let Some(pack) = self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX) {
             let value = &mut Packed::new();
             current.head.value(Storage::Packed(pack), value);
-            self.put_at(db, key, Some(current.found), &record(key, stamp, value));
+            self.put_at(db, key, Some(current.found), &record(key, stamp, value, true));
         } else {
             let tree = std::mem::take(&mut self.scratch);
             self.put_tree((db, key), current.head, stamp, tree);
@@ -147,24 +136,11 @@ impl Tables {
             undo.keep(db, record, Kept::Value(SharedValue::Tree(current.head, copy)));
         }
         if stamp.1 == current.stamp.1 {
-            self.keys.renew(db, current.found, stamp.0, (old, size));
+            self.keys.change(db, |database| database.renew(current.found, stamp.0, (old, size)));
         } else {
             let value = &mut SmallVec::<[u8; 32]>::new();
             current.head.value(Storage::Tree { number, size }, value);
-            self.keys.put(db, key, Some(current.found), &record(key, stamp, value));
-        }
-    }
-
-    /// Applies the `Change::Copy` of a collection: gives a key the tree of another key. The two share its nodes until
-    /// one of them changes.
-    pub(super) fn copy_collection(
-        &mut self,
-        to: (StrongDb, Key<'_>),
-        version: Version,
-        from: (StrongDb, &[u8], Base),
-    ) {
-        if self.store_again(from, (to, version), Some).is_none() {
-            self.skip(version);
+            self.keys.put(db, key, Some(current.found), &record(key, stamp, value, true));
         }
     }
 
@@ -179,22 +155,23 @@ impl Tables {
         let new_head = |head: CollectionHeader| {
             (head.kind == Kind::Hash).then_some(CollectionHeader { deadline, ..head })
         };
-        if self.store_again((db, key.bytes, base), ((db, key), version), new_head).is_none() {
-            self.skip(version);
-        }
+        self.store_again((db, key.bytes, base), ((db, key), version), new_head);
     }
 
     /// Stores the elements and the expiry time of a collection under the key `to`, with the header that `new_head`
-    /// makes of the present one. A tree is shared, not copied. Returns `None` if the source is not at `base`.
-    fn store_again(
+    /// makes of the present one. A tree is shared, not copied. Is skipped if the source is not at `base`.
+    pub(super) fn store_again(
         &mut self,
         (db, key, base): (StrongDb, &[u8], Base),
         (to, version): ((StrongDb, Key<'_>), Version),
         new_head: impl FnOnce(CollectionHeader) -> Option<CollectionHeader>,
-    ) -> Option<()> {
-        let current = self.keys.get(db, key).filter(|current| Base::of(current.version) == base)?;
-        let (head, storage) = CollectionHeader::of(&current)?;
-        let (head, stamp) = (new_head(head)?, (version, current.expires_at_ms));
+    ) {
+        let current = self.keys.get(db, key).filter(|current| Base::of(current.version) == base);
+        let source = current.and_then(|current| {
+            let (head, storage) = CollectionHeader::of(&current)?;
+            Some((new_head(head)?, storage, (version, current.expires_at_ms)))
+        });
+        let Some((head, storage, stamp)) = source else { return self.skip(version) };
         match storage {
             Storage::Tree { number, .. } => {
                 self.put_tree(to, head, stamp, self.keys.database(db).trees[number].clone())
@@ -203,10 +180,9 @@ impl Tables {
             Storage::Packed(_) => {
                 let value = &mut Packed::new();
                 head.value(storage, value);
-                self.put(to.0, to.1, &record(to.1, stamp, value));
+                self.put(to.0, to.1, &record(to.1, stamp, value, true));
             }
         }
-        Some(())
     }
 
     pub(super) fn put_tree(
@@ -219,7 +195,7 @@ impl Tables {
         let (value, size) = (&mut SmallVec::<[u8; 32]>::new(), tree.size() as u64);
         let number = self.keys.trees_mut(self.keys.slab_key(db)).insert(tree);
         head.value(Storage::Tree { number, size }, value);
-        self.put(db, key, &record(key, stamp, value));
+        self.put(db, key, &record(key, stamp, value, true));
     }
 
     /// Counts a change that does not match its key and is skipped. That happens only after a repair has left a gap in

@@ -29,13 +29,14 @@ pub struct Tables {
     pub estimates: Estimates,
     /// The cursors of FT.AGGREGATE, which are local to this node.
     pub cursors: Cursors,
-    indexes: Indexes,
+    /// Their contents change only in [`Tables::update_indexes`].
+    pub indexes: Indexes,
     /// The version of the last change.
     version: Version,
     /// A scratch tree in which small collections are edited.
     scratch: Tree,
-    /// Number of changes that were skipped because they did not match their collection.
-    skipped: u64,
+    /// How many changes of collections had no effect, because an earlier change of their key is missing.
+    pub skipped: u64,
 }
 
 /// A state to which the tables can be rolled back.
@@ -67,38 +68,21 @@ impl Tables {
         self.version
     }
 
-    #[inline]
-    #[must_use]
-    pub const fn indexes(&self) -> &Indexes {
-        &self.indexes
-    }
-
     /// Lets `update` change the contents of the search indexes, which match their definitions by then. The
     /// tables that it gets have no indexes.
     pub fn update_indexes<T>(&mut self, update: impl FnOnce(&Self, &mut Indexes) -> T) -> T {
         let mut indexes = std::mem::take(&mut self.indexes);
-        indexes.follow(self.metadata.libraries(), self.keys.seed());
+        indexes.follow(self.metadata.libraries(), self.keys.seed);
         let outcome = update(self, &mut indexes);
         indexes.on_updated(self.keys.counts(StrongDb::FIRST).keys as usize, self.memory());
         self.indexes = indexes;
         outcome
     }
 
-    /// See [`Searches::cancel`](super::Searches::cancel).
-    pub fn cancel_searches(&mut self) {
-        self.indexes.cancel_searches();
-    }
-
     /// Sets how far the search indexes may let [`Tables::memory`] grow.
     #[inline]
     pub fn limit_indexes(&mut self, limits: IndexLimits) {
         self.indexes.set_limits(limits, self.memory() - self.indexes.memory());
-    }
-
-    /// How many changes of collections had no effect, because an earlier change of their key is missing.
-    #[must_use]
-    pub const fn skipped(&self) -> u64 {
-        self.skipped
     }
 
     /// Returns the version of the last change that can have affected a key. `current` is the version of the key's
@@ -120,7 +104,8 @@ impl Tables {
     /// Returns the number of bytes that undo, snapshots and paused searches hold.
     #[must_use]
     pub fn overhead(&self) -> usize {
-        self.old_values.undo.size() + self.old_values.saved_size() + self.indexes.searches.memory()
+        let saved = self.old_values.saved_size().unwrap_or(0);
+        self.old_values.undo.size() + saved + self.indexes.searches.memory()
     }
 
     /// Returns a digest that is equal for equal contents. Reads all the data.
@@ -137,7 +122,7 @@ impl Tables {
     /// # Panics
     /// If counts are wrong, or memory leaks.
     pub fn check(&self) {
-        self.keys.check(self.old_values.has_snapshots() || self.old_values.undo.size() > 0);
+        self.keys.check(!self.old_values.snapshots.is_empty() || self.old_values.undo.size() > 0);
     }
 }
 

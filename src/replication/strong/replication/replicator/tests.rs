@@ -45,13 +45,11 @@ fn a_replay_of_the_disk_restores_the_committed_keys() {
 fn a_snapshot_is_declined_only_after_the_checkpoint_that_prevents_it() {
     let (mut leader, mut follower) = Member::pair();
     let parts = snapshot_of(&mut leader);
-    let Replicator { disk, log, .. } = &mut follower.replicator;
-    disk.begin_checkpoint(log, &mut follower.tables);
+    follower.replicator.begin_checkpoint(&mut follower.tables);
     assert!(offer(&mut follower, &leader, &parts[0]).is_none());
     assert!(!sends(&mut follower.replicator));
 
-    let Replicator { disk, log, .. } = &mut follower.replicator;
-    disk.end_checkpoint(log, &mut follower.tables, true);
+    follower.replicator.end_checkpoint(&mut follower.tables, true);
     assert!(sends(&mut follower.replicator));
 }
 
@@ -71,13 +69,11 @@ fn a_snapshot_takes_effect_with_its_checkpoint_unless_its_link_closes() {
         }
         parts[1..].iter().for_each(|part| assert!(offer(&mut late, &leader, part).is_none()));
         assert_eq!((late.has("copied"), late.replicator.needs_checkpoint()), (!closes, !closes));
-        assert_eq!(late.replicator.disk.may_begin_checkpoint(late.log()), !closes);
+        assert_eq!(late.replicator.may_begin_checkpoint(), !closes);
         assert!(!late.log().is_whole());
         if !closes {
-            let Replicator { disk, log, .. } = &mut late.replicator;
-            disk.begin_checkpoint(log, &mut late.tables);
-            let Replicator { disk, log, .. } = &mut late.replicator;
-            disk.end_checkpoint(log, &mut late.tables, true);
+            late.replicator.begin_checkpoint(&mut late.tables);
+            late.replicator.end_checkpoint(&mut late.tables, true);
             assert!(late.log().is_whole());
         }
     }

@@ -279,8 +279,7 @@ impl Cluster {
         let Member { engine, tables, written_at, .. } = &mut self.members[at];
         let is_idle = *written_at <= self.now.mono;
         if is_idle {
-            let Replicator { disk, log, .. } = &mut engine.replicator;
-            disk.on_written(self.now.mono, log, &mut self.rng);
+            engine.replicator.on_written(self.now.mono, &mut self.rng);
         }
         if engine.imports() {
             engine.import_next(&Store::new(SLOTS, 1, 1), tables.version(), &mut self.rng);

@@ -147,7 +147,7 @@ fn a_field_is_gone_from_its_time_on_even_if_the_clock_goes_back() {
                 assert_shows(&trial.model.clone(), rng, |line| trial.run(line));
             }
             let tables = &mut trial.host.tables;
-            assert_eq!((trial.follower.digest(), trial.follower.skipped()), (tables.digest(), 0));
+            assert_eq!((trial.follower.digest(), trial.follower.skipped), (tables.digest(), 0));
             let mut undone = tables.clone();
             undone.undo_to(before.0);
             assert_eq!(undone.digest(), before.1);

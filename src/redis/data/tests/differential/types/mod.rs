@@ -168,9 +168,9 @@ impl Trial<'_> {
         while !self.read_snapshot() {}
         let (tables, (savepoint, digest, snapshot, copy)) = (&mut self.host.tables, &self.start);
         tables.end_snapshot(*snapshot);
-        assert_eq!((copy.digest(), copy.skipped()), (*digest, 0), "the snapshot");
+        assert_eq!((copy.digest(), copy.skipped), (*digest, 0), "the snapshot");
         assert_eq!(
-            (self.follower.digest(), self.follower.skipped()),
+            (self.follower.digest(), self.follower.skipped),
             (tables.digest(), 0),
             "the follower"
         );
