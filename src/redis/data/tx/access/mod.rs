@@ -88,15 +88,15 @@ pub struct Tx<'a> {
 
 impl<'a> Tx<'a> {
     /// Starts running commands on `tables`. Their changes are appended to the log entry `changes`.
-    #[inline]
+    #[inline(always)]
     pub fn new(
         tables: &'a mut Tables,
         changes: &'a mut Vec<u8>,
         rng: &'a mut Rng,
-        mut options: Options<'a>,
+        options: Options<'a>,
     ) -> Self {
-        options.mode = options.mode.lifted(options::lift_of(tables));
-        options.waiters = options.waiters.filter(|waiters| !waiters.is_empty());
+        let mode = options.mode.lifted(options::lift_of(tables));
+        let waiters = options.waiters.filter(|waiters| !waiters.is_empty());
         let is_sharded = tables.metadata.sharded().is_some();
         // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
         let saw = tables.metadata.shard_state_version();
@@ -110,7 +110,7 @@ impl<'a> Tx<'a> {
             due_ms: options.wall_ms,
             meter: Meter::new(&options.limits, options.clock, options.running),
             expiries: Vec::new(),
-            options,
+            options: Options { mode, waiters, ..options },
             caller: Caller::default(),
             request: RequestState::default(),
             outcome: Outcome { saw, ..Outcome::default() },
@@ -121,7 +121,7 @@ impl<'a> Tx<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn finish(self) -> Outcome {
         Outcome { saw: self.outcome.saw.min(self.tables.version()), ..self.outcome }
