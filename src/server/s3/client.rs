@@ -12,11 +12,11 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use jiff::Timestamp;
 use md5::{Digest as _, Md5};
-use rusty_s3::{Bucket, Method, UrlStyle, signing::sign};
+use rusty_s3::{Bucket, Credentials, Method, UrlStyle, signing::sign};
 use ureq::Agent;
 
 use crate::{
-    http::{Reply, Variables, XML_SIZE_MAX, invalid, is_temporary, malformed, text},
+    http::{Reply, Variables, XML_SIZE_MAX, invalid, is_stale, is_temporary, malformed, text},
     login::Login,
     proxy::proxy_for,
 };
@@ -27,6 +27,8 @@ const SIGNATURE_LIFETIME_S: u64 = 15 * 60;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// A server that says that it is busy gets pauses that are this many times as long.
 const BUSY_FACTOR: u32 = 4;
+/// How often one attempt is repeated with new credentials, after S3 has refused the old ones.
+const RENEWALS_MAX: u32 = 1;
 /// The most pages of a listing, each with up to 1000 keys.
 const PAGES_MAX: usize = 10_000;
 
@@ -176,19 +178,20 @@ impl Client {
     }
 
     /// Sends a GET or a HEAD. To a login that may list only a prefix, S3 can deny a missing object instead of saying
-    /// that it is missing, so a listing decides.
+    /// that it is missing, so a listing decides. The listing also renews stale credentials, of which the denial of a
+    /// HEAD says nothing, so an object that may exist is requested again.
     fn read(&self, request: &Request<'_>) -> io::Result<Reply> {
-        let denial = match self.send(request) {
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => error,
+        match self.send(request) {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
             outcome => return outcome,
-        };
+        }
         let query = [("list-type", "2"), ("max-keys", "1"), ("prefix", request.key)];
         let reply = self.send(&Request { query: &query, ..Request::new(Method::Get, "") })?;
         let xml = reply.xml("ListBucketResult")?;
         match text(xml.root(), "Key") {
-            Some(key) if key == request.key => Err(denial),
+            Some(key) if key == request.key => self.send(request),
             // The page has ended before its first key.
-            None if text(xml.root(), "IsTruncated") == Some("true") => Err(denial),
+            None if text(xml.root(), "IsTruncated") == Some("true") => self.send(request),
             _ => Err(io::Error::new(ErrorKind::NotFound, "S3 has no such object")),
         }
     }
@@ -209,7 +212,19 @@ impl Client {
     }
 
     fn send_once(&self, request: &Request<'_>) -> io::Result<Reply> {
-        let credentials = self.login.credentials()?;
+        let mut credentials = self.login.credentials()?;
+        for _ in 0..RENEWALS_MAX {
+            match self.send_signed(request, &credentials) {
+                Err(error) if is_stale(&error) => {
+                    credentials = self.login.replace(&credentials)?.ok_or(error)?;
+                }
+                outcome => return outcome,
+            }
+        }
+        self.send_signed(request, &credentials)
+    }
+
+    fn send_signed(&self, request: &Request<'_>, credentials: &Credentials) -> io::Result<Reply> {
         // A bucket with Object Lock refuses uploads without a checksum.
         let md5 = (request.method == Method::Put)
             .then(|| BASE64_STANDARD.encode(Md5::digest(request.body)));

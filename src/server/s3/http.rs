@@ -2,6 +2,7 @@
 //! without credentials.
 
 use std::{
+    error, fmt,
     io::{self, ErrorKind, Read as _},
     sync::Arc,
     time::Duration,
@@ -31,6 +32,19 @@ const TEMPORARY_CODES: [&str; 6] = [
     "RequestTimeout",
     "Throttling",
 ];
+/// The error codes for credentials that have expired, or that the server has forgotten.
+const STALE_CODES: [&str; 6] = [
+    "ExpiredToken",
+    "ExpiredTokenException",
+    "InvalidAccessKeyId",
+    "InvalidToken",
+    "InvalidTokenId",
+    "TokenRefreshRequired",
+];
+
+/// The text of a refusal that new credentials may end.
+#[derive(Debug)]
+struct Stale(String);
 
 /// Looks up environment variables.
 #[derive(Clone, Copy)]
@@ -183,6 +197,8 @@ impl Reply {
             }
             _ => (ErrorKind::InvalidInput, "refuses the request"),
         };
+        // The reply to a HEAD has no body, so only its status tells of an expired token.
+        let is_stale = code.map_or(status == 400, |code| STALE_CODES.contains(&code));
         let code = code.map(|code| format!(" {code}")).unwrap_or_default();
         let mut text = format!("{service} {what} (HTTP {status}{code})");
         if let (301 | 400, Some(region)) = (status, region) {
@@ -191,8 +207,21 @@ impl Reply {
         if ["PathStyle", "SecondLevelDomain", "VirtualHost"].iter().any(|it| code.contains(it)) {
             text += "; set AWS_S3_ADDRESSING_STYLE=virtual";
         }
-        io::Error::new(kind, text)
+        if is_stale { io::Error::new(kind, Stale(text)) } else { io::Error::new(kind, text) }
     }
+}
+
+impl fmt::Display for Stale {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl error::Error for Stale {}
+
+/// Whether the request may succeed with new credentials.
+pub(crate) fn is_stale(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<Stale>())
 }
 
 /// Whether a repetition of the request may succeed.

@@ -13,6 +13,8 @@ mod http;
 mod login;
 mod proxy;
 mod streams;
+#[cfg(test)]
+mod tests;
 
 pub use address::Address;
 pub use client::{Client, Listing, Object, Retries};

@@ -85,6 +85,18 @@ impl Login {
             Self::Role(role) => role.credentials(),
         }
     }
+
+    /// Returns other credentials than those that S3 has `refused`, or `None` if there are none.
+    pub(crate) fn replace(&self, refused: &Credentials) -> io::Result<Option<Credentials>> {
+        let Self::Role(role) = self else { return Ok(None) };
+        let mut issued = role.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = match issued.as_ref() {
+            // Another thread has replaced them.
+            Some(newer) if newer.credentials != *refused => newer,
+            _ => issued.insert(role.fetch(SystemTime::now())?),
+        };
+        Ok((current.credentials != *refused).then(|| current.credentials.clone()))
+    }
 }
 
 impl Role {
