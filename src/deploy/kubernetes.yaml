@@ -94,7 +94,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       # The time for preStop counts too.
-      terminationGracePeriodSeconds: 86760
+      terminationGracePeriodSeconds: 79560
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -215,7 +215,7 @@ spec:
                     # The service stops sending new clients before the node stops taking them.
                     sleep 5
                   - pre-stop
-                  - "86400"
+                  - "79200"
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }

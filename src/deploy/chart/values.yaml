@@ -29,6 +29,11 @@ architecture: replication
 replica:
   # The number of all pods. Three survive one failure, and five survive two.
   replicaCount: 3
+  # The leader-priority of each pod, by its number. With [1, 0, 0], pod 0 leads while it is healthy.
+  leaderPriorities: []
+  # The availability-zone of each pod, by its number, like [eu-west-1a, eu-west-1b, eu-west-1a]. This moves no pod.
+  # Without the list, or with "", a pod takes the zone from its label topology.kubernetes.io/zone.
+  availabilityZones: []
 
 auth:
   enabled: true
@@ -106,7 +111,8 @@ master:
   # With OnDelete, only the pods that you delete get a change.
   updateStrategy: { type: RollingUpdate }
   # A pod that is told to stop keeps running for up to this long while the majority needs it.
-  majorityWaitSeconds: 86400
+  # With the next value it must stay below the time for a drain, which is a day on EKS Auto Mode.
+  majorityWaitSeconds: 79200
   # After that, a node finishes its running request. That takes at most 260 s plus twice script-timeout.
   terminationGracePeriodSeconds: 360
   podSecurityContext:

@@ -24,6 +24,16 @@ WRONG = """
     replica.replicaCount=three
     replica.replicaCount=5,architecture=standalone
     replica.persistence.size=1Gi
+    replica.leaderPriorities=1
+    replica.leaderPriorities={1,0}
+    replica.leaderPriorities={1,0,0,0}
+    replica.leaderPriorities={1,0,0},architecture=standalone
+    replica.leaderPriorities={high,0,0}
+    replica.leaderPriorities={2147483648,0,0}
+    replica.leaderPriorities={1,0,0},master.extraEnvVars[0].name=QUORATE_LEADER_PRIORITY
+    replica.availabilityZones={a,b,c},replica.replicaCount=5
+    replica.availabilityZones={a,b,c,d}
+    replica.availabilityZones={a,b,true}
     commonConfiguration=appendonly
     master.count=2
     master.disableCommands={FLUSHALL}
@@ -208,6 +218,62 @@ def check_pod() -> None:
     assert list(affinity["podAntiAffinity"]) == [own]
 
 
+def check_placement() -> None:
+    def pod(values: str = "", **replica: object) -> dict[str, Any]:
+        command = ["helm", "template", CHART, "--set", values, "--values=-"]
+        given = json.dumps({"replica": replica})
+        done = subprocess.run(command, input=given, capture_output=True, text=True)
+        if done.returncode:
+            return {"error": done.stderr}
+        (found,) = (one for one in yaml.safe_load_all(done.stdout) if one and one["kind"] == "StatefulSet")
+        return dict(found["spec"]["template"])
+
+    priorities = [1, 0, -2147483648, 2147483647, 0, 0, 0, 0, 0, 0, 7]
+    zones = ["a", "", "010", "no", "$(POD)", "$$x", "`id`;*", "'\"\\", "{{.}}#", "-n", "z" * 128]
+    for values, program in {"": "quorate", "master.podSecurityContext.enabled=false": "quorate-entrypoint"}.items():
+        spec = pod(values, replicaCount=len(zones), leaderPriorities=priorities, availabilityZones=zones)["spec"]
+        (container,) = spec["containers"]
+        *start, last = container["command"]
+        assert last == program
+        for number, (priority, zone) in enumerate(zip(priorities, zones, strict=True)):
+            name = f"shop-1-{number}"
+            variables = {"PATH": os.environ["PATH"], "POD": name, "QUORATE_AVAILABILITY_ZONE": "label"}
+            for one in container["env"]:
+                if "_OF_POD_" in one["name"]:
+                    # Kubernetes expands these two.
+                    parts = (part.replace("$(POD)", name) for part in one["value"].split("$$"))
+                    variables[one["name"]] = "$".join(parts)
+            lines = subprocess.check_output([*start, "env"], env=variables, text=True).splitlines()
+            got = dict(line.split("=", 1) for line in lines)
+            assert got["QUORATE_AVAILABILITY_ZONE"] == (zone or "label"), number
+            assert got.get("QUORATE_LEADER_PRIORITY", "0") == str(priority), number
+    for zone in ("a b", "a\n", "z" * 129, None):
+        assert "availabilityZones" in pod(availabilityZones=["a", "b", zone])["error"], zone
+    first = pod(leaderPriorities=[1, 0, 0])
+    assert first == pod(replicaCount=5, leaderPriorities=[1, 0, 0, 0, 0]), "a new size restarts no pod"
+    assert first["metadata"] != pod(leaderPriorities=[0, 1, 0])["metadata"], "a new priority restarts the pods"
+    assert pod(leaderPriorities=[0, 0, 0], availabilityZones=["", "", ""]) == pod()
+
+
+def check_grace_period() -> None:
+    """EKS Auto Mode drains a machine for a day. Karpenter deletes a pod that needs longer despite its budget."""
+    # The second is a release from before that value.
+    for values in ("", "master.majorityWaitSeconds=null"):
+        spec = render(values)["StatefulSet"]["spec"]["template"]["spec"]
+        wait = int(spec["containers"][0]["lifecycle"]["preStop"]["exec"]["command"][-1])
+        assert wait == 22 * 3600 < spec["terminationGracePeriodSeconds"] <= 23 * 3600, values
+
+
+def check_versions() -> None:
+    """`helm template` assumes a recent Kubernetes, but its output must be what the chart renders for 1.31."""
+    secrets = "auth.existingSecret=own,clusterSecret.existingSecret=own"
+    command = ["helm", "template", CHART, "--set", f"{secrets},{MONITORING},{BACKUPS},networkPolicy.enabled=true"]
+    oldest = subprocess.check_output([*command, "--kube-version=1.31.0"], text=True)
+    assert re.findall(r"trafficDistribution: (.*)", oldest) == ["PreferClose"]
+    for flags in ([], ["--kube-version=1.99.0"]):
+        assert subprocess.check_output([*command, *flags], text=True) == oldest, flags
+
+
 def check_network_policy() -> None:
     objects = render("networkPolicy.enabled=true,networkPolicy.allowExternal=false", BACKUPS)
     policy = objects["NetworkPolicy"]["spec"]
@@ -249,6 +315,9 @@ check_wrong_values()
 check_monitoring()
 check_pod_alerts()
 check_pod()
+check_placement()
+check_grace_period()
+check_versions()
 check_network_policy()
 check_user()
 check_settings()

@@ -5,9 +5,10 @@
 {{- $master := .Values.master }}
 {{- $selector := include "quorate.selector" . }}
 {{- /* `helm upgrade --reuse-values` leaves out the defaults of values that the installed chart lacks. */}}
-{{- $wait := dig "majorityWaitSeconds" 86400 $master | int }}
+{{- $wait := dig "majorityWaitSeconds" 79200 $master | int }}
 {{- $restore := .Values.restore | default dict }}
 {{- $isFromVolume := and (not (empty $restore.from)) (not (hasPrefix "s3://" $restore.from)) }}
+{{- $placement := include "quorate.placementVariables" . | trim }}
 {{- include "quorate.pod" . }}
 {{- include "quorate.serviceAccount" . | nindent 0 }}
 # The time for preStop counts too.
@@ -53,7 +54,14 @@ initContainers:
 {{- end }}
 containers:
   - name: quorate
+    {{- if $placement }}
+    {{- $container := include "quorate.container" . | fromYaml }}
+    {{- $program := $container.command | default (list "quorate-entrypoint") }}
+    {{- $command := concat (list "sh" "-c" (.Files.Get "scripts/start") "start") $program }}
+    {{- set $container "command" $command | toYaml | nindent 4 }}
+    {{- else }}
     {{- include "quorate.container" . | nindent 4 }}
+    {{- end }}
     args: [$(QUORATE_PORT){{ with .Values.recovery }}, --{{ . }}{{ end }}]
     {{- include "quorate.s3Secret" . | nindent 4 }}
     env:
@@ -62,6 +70,9 @@ containers:
       # Empty unless Kubernetes copies the zone of the machine to its pods.
       - name: QUORATE_AVAILABILITY_ZONE
         valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+      {{- with $placement }}
+      {{- nindent 6 . }}
+      {{- end }}
       {{- if .Values.plainManifest }}
       - name: NAMESPACE
         valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
@@ -139,6 +150,21 @@ volumes:
   - { name: backups, persistentVolumeClaim: { claimName: {{ tpl .Values.backup.existingClaim . | quote }} } }
   {{- end }}
   {{- include "quorate.s3Volumes" . | nindent 2 }}
+{{- end }}
+
+{{/* The variables for scripts/start. Defaults get none, so that a list which grows by them restarts no pod. */}}
+{{- define "quorate.placementVariables" -}}
+{{- range $number, $priority := .Values.replica.leaderPriorities }}
+{{- if int64 $priority }}
+- { name: PRIORITY_OF_POD_{{ $number }}, value: {{ int64 $priority | quote }} }
+{{- end }}
+{{- end }}
+{{- range $number, $zone := .Values.replica.availabilityZones }}
+{{- if $zone }}
+{{- /* Kubernetes expands $(NAME) in a variable, and reads $$ as $. */}}
+- { name: ZONE_OF_POD_{{ $number }}, value: {{ replace "$" "$$" $zone | quote }} }
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{/*

@@ -107,6 +107,19 @@ chosen the limit, perhaps after enlarging them by hand. But a cache must not beg
 {{- end }}
 {{- end }}
 
+{{- range $list, $variable := dict "leaderPriorities" "LEADER_PRIORITY" "availabilityZones" "AVAILABILITY_ZONE" }}
+{{- with get $.Values.replica $list }}
+{{- if ne (len .) $size }}
+{{- $wrong = append $wrong (printf "replica.%s needs one entry for each pod: %d, not %d" $list $size (len .)) }}
+{{- end }}
+{{- range $.Values.master.extraEnvVars }}
+{{- if eq .name (print "QUORATE_" $variable) }}
+{{- $wrong = append $wrong (printf "replica.%s and %s in master.extraEnvVars exclude each other" $list .name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- range .master.extraEnvVars }}
 {{- if hasPrefix "REDIS_" .name }}
 {{- $wrong = append $wrong (printf "master.extraEnvVars: %s would have no effect; use config" .name) }}

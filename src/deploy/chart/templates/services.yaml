@@ -7,7 +7,8 @@ spec:
   type: {{ $service.type }}
   {{- if semverCompare ">=1.31.0-0" .Capabilities.KubeVersion.Version }}
   # Clients get a pod of their own zone while one is ready.
-  trafficDistribution: {{ semverCompare ">=1.35.0-0" .Capabilities.KubeVersion.Version | ternary "PreferSameZone" "PreferClose" }}
+  {{- /* Older versions refuse the synonym PreferSameZone, and `helm template` does not know the cluster's version. */}}
+  trafficDistribution: PreferClose
   {{- end }}
   {{- if .Values.ipv6 }}
   ipFamilyPolicy: PreferDualStack
