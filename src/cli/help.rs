@@ -24,10 +24,10 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
 /// The end of `quorate -h`.
 const OVERVIEW: &str = "\
 Examples:
-  quorate demo                        run three nodes on ports 9000-9002
-  quorate 9000                        run a single node
-  quorate 9001 --join 9000            add a node to its cluster
-  quorate status --at db1:9000        ask a node; a port alone means localhost
+  quorate demo                            run three nodes on ports 9000-9002
+  quorate 9000 --like-redis               run a node with Redis' defaults
+  quorate 9001 --like-redis --join 9000   add a node to its cluster
+  quorate status --at db1:9000            ask a node; a port alone is localhost
 
 `quorate --help` describes the commands and the flags of a node.
 `quorate COMMAND -h` and `quorate COMMAND --help` describe one command.

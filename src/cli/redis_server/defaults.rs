@@ -13,7 +13,7 @@ use super::{
     storage::{self, Storage, has_data},
     translation::{DEFAULT_BIND, DEFAULT_PORT, Translation, hosts},
 };
-use crate::cli::settings::{LoadedSettings, flags::RedisAccess};
+use crate::cli::settings::{LoadedSettings, flags::RedisAccess, presets::LIKE_REDIS};
 
 /// The settings with which a node has data that others may depend on, whatever `save` says.
 const PERSISTENT: [&str; 6] =
@@ -49,15 +49,15 @@ pub(super) fn complete(
         home.is_some_and(|it| it.name().starts_with("localhost:") && it.name() != own);
     for (applies, name, value) in [
         (true, "data", &*data.to_string_lossy()),
-        (true, "strong-databases", "auto"),
-        (true, "max-memory-databases", "0,1,2"),
-        (true, "extended-redis-compatibility", "yes"),
         (!listen.is_empty(), "listen", &listen.join(",")),
         (keeps_nothing || (is_alone && !accepts_nodes), "fsync", "everysec"),
         (is_alone && has_new_port, "advertise", &own),
         (keeps_nothing, "keep-history", "0"),
         (plan.daemonizes, "log-file", "/dev/null"),
-    ] {
+    ]
+    .into_iter()
+    .chain(LIKE_REDIS.unconditional().map(|(name, value)| (true, name, value)))
+    {
         if applies && !given.is_set(name) {
             plan.settings.insert(name.to_owned(), Some(value.to_owned()));
         }

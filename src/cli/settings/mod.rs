@@ -2,10 +2,11 @@
 //! order of precedence: `--max-memory`, `QUORATE_MAX_MEMORY`, `max-memory`.
 //!
 //! Each setting is declared once; [`flags`] says where. Variables and keys are turned into flags, and parsed together
-//! with them.
+//! with them. A setting that is given in none of these ways has its default, which one of the [`presets`] may change.
 
 mod file;
 pub(crate) mod flags;
+pub(super) mod presets;
 mod reload;
 mod setting;
 mod show;
@@ -67,6 +68,8 @@ pub(super) fn usage_error(error: clap::Error) -> Failure {
 pub(super) struct LoadedSettings {
     pub(super) flags: Flags,
     all: Vec<Setting>,
+    /// The default of each setting in `all`, with the presets that are on.
+    defaults: Vec<Setting>,
 }
 
 impl LoadedSettings {
@@ -102,9 +105,11 @@ impl LoadedSettings {
             value: port.into(),
             origin: Origin::Default,
         }));
+        let defaults = Vec::from_iter(flags.iter().map(|flag| default_setting(flag, &set)));
         let (mut all, mut words) = (Vec::new(), Vec::new());
-        for flag in &flags {
+        for (flag, default) in flags.iter().zip(&defaults) {
             let found = set.iter().find(|setting| setting.name == name_of(flag));
+            let found = found.or_else(|| (default.origin != Origin::Default).then_some(default));
             let added = found.filter(|setting| setting.origin != Origin::Flag);
             if let Some(Setting { value, origin, .. }) = added
                 && is_switch(flag)
@@ -116,20 +121,18 @@ impl LoadedSettings {
                 )));
             }
             words.extend(added.and_then(|setting| to_argument(flag, setting)));
-            all.push(found.cloned().unwrap_or_else(|| default_setting(flag)));
+            all.push(found.unwrap_or(default).clone());
         }
         words.extend_from_slice(arguments);
         refuse_passwords(&words)?;
         let matches = command.clone().try_get_matches_from(words);
         let flags = matches.and_then(|matches| Flags::from_arg_matches(&matches));
-        Ok(Self { flags: flags.map_err(|error| error_with_origin(error, &all))?, all })
+        Ok(Self { flags: flags.map_err(|error| error_with_origin(error, &all))?, all, defaults })
     }
 
-    /// Whether a flag, a variable or the file has given this setting a value, or turned this switch on.
+    /// Whether a flag, a variable, the file or a preset has given this setting a value, or turned this switch on.
     pub(super) fn is_set(&self, name: &str) -> bool {
-        self.all
-            .iter()
-            .any(|it| it.name == name && it.origin != Origin::Default && it.value != "false")
+        is_set(&self.all, name)
     }
 
     /// Warns of variables that look like misspelled settings. Other unknown variables are ignored, because other
@@ -163,7 +166,7 @@ impl Setting {
         let Self { name, value, origin } = self;
         let (variable, path) = (variable(name), Path::new(value));
         let is_empty = env::var_os(&variable).is_some_and(|text| is_blank(&text));
-        if is_empty && *origin == Origin::Default {
+        if is_empty && origin.is_default() {
             // Compose files leave variables empty on purpose. Warn only where the default could lose data or
             // protection.
             if ["acl-file", "archive", "data", "password-file", "secret-file", "tls-cert"]
@@ -183,6 +186,21 @@ impl Setting {
     }
 }
 
+fn is_set(settings: &[Setting], name: &str) -> bool {
+    settings.iter().any(|it| it.name == name && it.origin != Origin::Default && it.value != "false")
+}
+
+/// Converts the value of a switch, such as `yes`, to `true` or `false`. Any other value stays as it is.
+fn normalized(flag: &Arg, value: OsString) -> OsString {
+    let text = value.as_encoded_bytes().trim_ascii();
+    let is_among =
+        |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word.as_bytes()));
+    match SWITCH_WORDS.iter().find(|words| is_among(*words)) {
+        Some([intended, ..]) if is_switch(flag) => intended.into(),
+        _ => value,
+    }
+}
+
 fn is_blank(text: &OsStr) -> bool {
     text.as_encoded_bytes().trim_ascii().is_empty()
 }
@@ -191,25 +209,19 @@ fn from_flag(flag: &Arg, given: &ArgMatches) -> Option<Setting> {
     let id = flag.get_id().as_str();
     let values =
         given.get_raw(id).filter(|_| given.value_source(id) == Some(ValueSource::CommandLine))?;
-    let value = values.collect::<Vec<_>>().join(",".as_ref());
+    let value = normalized(flag, values.collect::<Vec<_>>().join(",".as_ref()));
     Some(Setting { name: name_of(flag).to_owned(), value, origin: Origin::Flag })
 }
 
 fn from_variable(flag: &Arg, variable: String) -> Option<Setting> {
     let name = name_of(flag);
-    let mut value = env::var_os(&variable)?;
+    let value = env::var_os(&variable)?;
     let text = value.as_encoded_bytes().trim_ascii();
     // Kubernetes and Docker set QUORATE_PORT to a tcp:// URL for a service named quorate.
     if is_blank(&value) || (name == PORT && text.starts_with(b"tcp://")) {
         return None;
     }
-    let is_among =
-        |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word.as_bytes()));
-    if is_switch(flag)
-        && let Some([intended, ..]) = SWITCH_WORDS.iter().find(|words| is_among(*words))
-    {
-        value = intended.into();
-    }
+    let value = normalized(flag, value);
     Some(Setting { name: name.to_owned(), value, origin: Origin::Variable(variable) })
 }
 
@@ -222,7 +234,7 @@ fn with_path_resolved(flag: &Arg, setting: Setting) -> Result<Setting, Failure> 
     }
     let base = match origin {
         Origin::File { path, .. } => path.parent(),
-        Origin::Flag | Origin::Variable(_) | Origin::Default => None,
+        Origin::Flag | Origin::Variable(_) | Origin::Preset(_) | Origin::Default => None,
     };
     let path = paths::resolve(value.as_ref(), base.unwrap_or_else(|| Path::new("")))
         .map_err(|why| Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}")))?;
@@ -236,10 +248,15 @@ fn with_path_resolved(flag: &Arg, setting: Setting) -> Result<Setting, Failure> 
     Ok(Setting { value: path.into(), ..setting })
 }
 
-fn default_setting(flag: &Arg) -> Setting {
+/// Returns the value of a setting that the user has not given. `given` are those that the user has given.
+fn default_setting(flag: &Arg, given: &[Setting]) -> Setting {
+    let name = name_of(flag).to_owned();
+    if let Some((switch, value)) = presets::default_of(&name, |name| is_set(given, name)) {
+        return Setting { name, value: value.into(), origin: Origin::Preset(switch) };
+    }
     let declared = flag.get_default_values().first().map(OsString::from);
     let value = if is_switch(flag) { "false".into() } else { declared.unwrap_or_default() };
-    Setting { name: name_of(flag).to_owned(), value, origin: Origin::Default }
+    Setting { name, value, origin: Origin::Default }
 }
 
 /// Returns the command-line argument for a setting, or `None` for a switch that is off.
@@ -271,7 +288,7 @@ fn error_with_origin(error: clap::Error, all: &[Setting]) -> Failure {
         Origin::File { .. } => {
             Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}"))
         }
-        Origin::Flag | Origin::Default => usage_error(error),
+        Origin::Flag | Origin::Preset(_) | Origin::Default => usage_error(error),
     }
 }
 

@@ -8,7 +8,7 @@ use base::{
     members::MemberAddress,
     time::Millis,
 };
-use clap::{Args, ValueEnum};
+use clap::{ArgAction, Args, ValueEnum, builder::BoolishValueParser};
 use data::messages::Events;
 use os::{DataOptions, config::Fsync};
 
@@ -17,6 +17,14 @@ pub(crate) struct NodeFlags {
     /// Listen on this port of localhost; with 0 the system picks one
     #[arg(value_parser = port)]
     pub(crate) port: u16,
+
+    /// Behave as Redis does; recommended for a new cluster
+    ///
+    /// It only changes the defaults of other settings: strong-databases is auto, max-memory-databases is 0,1,2,
+    /// extended-redis-compatibility is yes, and with an archive restore-if-empty is on. In an existing cluster, an
+    /// eviction policy then applies to database 0 too.
+    #[arg(long)]
+    like_redis: bool,
 
     /// Read settings from this TOML file
     ///
@@ -58,7 +66,8 @@ pub(crate) struct NodeFlags {
     /// Recover from the archive if all nodes are empty
     ///
     /// Set it on all nodes. A new cluster then waits until the archive can be read.
-    #[arg(long)]
+    #[arg(long, value_name = "no", action = ArgAction::Set, num_args = 0..=1, require_equals = true)]
+    #[arg(default_value_t = false, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(crate) restore_if_empty: bool,
 
     /// Sync to disk: always or everysec
@@ -69,7 +78,7 @@ pub(crate) struct NodeFlags {
 
     /// Strong databases: default, all or auto
     ///
-    /// If the cluster has already stored this setting, the stored value overrides the flag. auto is recommended.
+    /// If the cluster has already stored this setting, the stored value overrides the flag.
     #[arg(long, value_enum, value_name = "WHICH", default_value_t = StrongDatabases::Default)]
     strong_databases: StrongDatabases,
 

@@ -1,0 +1,55 @@
+//! Presets: switches that do nothing but change the defaults of other settings.
+//!
+//! A new default is one row. A new preset is one constant in [`PRESETS`], and a switch of its name among the flags.
+
+/// A switch, and the defaults that apply while it is on.
+#[derive(Debug)]
+pub(crate) struct Preset {
+    pub(crate) switch: &'static str,
+    pub(super) rows: &'static [Row],
+}
+
+/// The default of one setting.
+#[derive(Debug)]
+pub(super) struct Row {
+    pub(super) name: &'static str,
+    /// The value as it would follow the flag, or `true` for a switch.
+    pub(super) value: &'static str,
+    /// The setting without which this row does not apply.
+    pub(super) needs: Option<&'static str>,
+}
+
+/// What applications for Redis expect. `redis-server` has the rows that need no other setting, so a new one changes its
+/// defaults too.
+pub(crate) const LIKE_REDIS: Preset = Preset {
+    switch: "like-redis",
+    rows: &[
+        // Not `all`, which would hide the keys of an existing cluster's weaker databases.
+        Row { name: "strong-databases", value: "auto", needs: None },
+        Row { name: "max-memory-databases", value: "0,1,2", needs: None },
+        Row { name: "extended-redis-compatibility", value: "yes", needs: None },
+        Row { name: "restore-if-empty", value: "true", needs: Some("archive") },
+    ],
+};
+
+/// All presets. If two that are on have a row for the same setting, the earlier one wins.
+pub(super) const PRESETS: [Preset; 1] = [LIKE_REDIS];
+
+impl Preset {
+    /// Returns the names and values of the rows that need no other setting.
+    pub(crate) fn unconditional(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        self.rows.iter().filter(|row| row.needs.is_none()).map(|row| (row.name, row.value))
+    }
+}
+
+/// Returns the switch of the preset that has a default for the setting `name`, and that default. `is_set` says whether
+/// the user has given a setting a value, or turned a switch on.
+pub(super) fn default_of(
+    name: &str,
+    is_set: impl Fn(&str) -> bool,
+) -> Option<(&'static str, &'static str)> {
+    PRESETS.iter().filter(|preset| is_set(preset.switch)).find_map(|preset| {
+        let row = preset.rows.iter().find(|row| row.name == name && row.needs.is_none_or(&is_set));
+        Some((preset.switch, row?.value))
+    })
+}
