@@ -6,6 +6,8 @@ use std::ffi::OsString;
 
 use clap::{Arg, Command, error::ErrorKind};
 
+use super::settings::is_switch;
+
 /// The subcommands by task. Each is in exactly one group.
 pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Get started", &["demo", "cli"]),
@@ -134,7 +136,7 @@ fn without_details(command: Command) -> Command {
 fn on_one_line(flag: Arg) -> Arg {
     let mut line = flag.get_help().map(ToString::to_string).unwrap_or_default();
     let flag = flag.long_help(None::<&str>);
-    if !flag.get_action().takes_values() {
+    if is_switch(&flag) {
         return flag;
     }
     if let [default] = flag.get_default_values() {

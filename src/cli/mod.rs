@@ -59,9 +59,9 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("QUORATE_BUI
 const EXAMPLES: &str = "\
 Examples:
   quorate demo                                             run three nodes on ports 9000-9002
-  quorate 9000                                             run a single node
-  quorate 9000 --peers localhost:9001,localhost:9002       run one node of three
-  quorate 9003 --join localhost:9000                       add a node to a running cluster
+  quorate 9000 --like-redis                                run a single node with Redis' defaults
+  quorate 9000 --like-redis --peers 9001,9002              run one node of three
+  quorate 9003 --like-redis --join localhost:9000          add a node to a running cluster
   quorate 9000 --data /srv/quorate --fsync everysec        choose the directory; sync each second
   quorate --config /etc/quorate/quorate.toml               take the port and flags from a file
   nc localhost 9000                                        type SET name john, then GET name

@@ -38,6 +38,7 @@ mod imports;
 mod large_replies;
 mod leases;
 mod ledger;
+mod like_redis;
 mod lines;
 mod logins;
 mod lua;

@@ -307,23 +307,6 @@ fn rules_for_databases_hold_in_transactions_and_scripts() {
 }
 
 #[test]
-fn a_policy_that_evicts_from_no_strong_database_is_warned_of() {
-    let policy = ["--max-memory-policy", "allkeys-lru"];
-    for (flags, warns) in [
-        (&policy[..], true),
-        (&[&policy[..], &["--max-memory-databases", "0"]].concat(), false),
-        (&[], false),
-    ] {
-        let mut nodes = Nodes::start_with(1, flags);
-        let mut node = nodes.take(0);
-        node.signal("TERM");
-        node.wait();
-        wait_until("the end of the log", || node.logged().contains("stop"));
-        assert_eq!(node.logged().contains("applies to no strong database"), warns, "{flags:?}");
-    }
-}
-
-#[test]
 fn a_history_that_may_be_meant_in_months_is_warned_of() {
     let mut nodes = Nodes::start_with(1, &["--keep-history", "1M"]);
     for value in ["2m", "3M"] {

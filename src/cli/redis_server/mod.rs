@@ -115,8 +115,7 @@ fn start(arguments: &[String]) -> Result<(), Failure> {
 
 fn read(arguments: &[String]) -> Input {
     let flags = Flags::add_to(Command::new("quorate"));
-    let is_switch =
-        |name: &str| flag_of(&flags, name).is_some_and(|it| !it.get_action().takes_values());
+    let is_switch = |name: &str| flag_of(&flags, name).is_some_and(super::settings::is_switch);
     Input::read(arguments, &is_switch)
 }
 

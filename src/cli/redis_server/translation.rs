@@ -29,6 +29,7 @@ use super::{
     input::{Directive, Input},
     modules, words,
 };
+use crate::cli::settings::is_switch;
 
 pub(super) const DEFAULT_PORT: u16 = 6379;
 pub(super) const DEFAULT_BIND: &str = "* -::*";
@@ -141,7 +142,7 @@ impl<'a> Translator<'a> {
         let value_name = flag.and_then(|flag| flag.get_value_names()?.first());
         let mut value = match &values[..] {
             _ if name == "user" => String::new(),
-            [] if flag.is_some_and(|flag| !flag.get_action().takes_values()) => "yes".to_owned(),
+            [] if flag.is_some_and(is_switch) => "yes".to_owned(),
             [] => return self.report(directive, "it needs a value"),
             [one] if is_in(LISTS, name) => {
                 words::split(one).map_or_else(|_| one.clone(), |all| all.join(" "))
@@ -227,9 +228,12 @@ impl<'a> Translator<'a> {
     fn add_setting(&mut self, name: &str, mut value: String) {
         let flag =
             flag_of(self.flags, name).expect("directives are translated to existing settings");
-        if !flag.get_action().takes_values() {
+        if is_switch(flag) {
             if self.is_on(name, false) {
                 self.result.settings.insert(name.to_owned(), None);
+            } else if flag.get_action().takes_values() {
+                // A preset may have turned this switch on.
+                self.set(name, "no".to_owned());
             }
             return;
         }

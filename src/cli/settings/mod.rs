@@ -27,12 +27,13 @@ use tool::Failure;
 
 use super::{
     arguments::{failure_of, refuse_passwords},
-    config_file::{SWITCH_WORDS, is_login_variable, variable},
+    config_file::{is_login_variable, variable},
     paths,
 };
 pub(super) use reload::LiveSettings;
+pub(super) use setting::is_switch;
 use setting::{
-    ARCHIVE, CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of, names_of,
+    ARCHIVE, CONFIG, Origin, PORT, Setting, is_for_one_start, name_of, names_of, switch_value,
 };
 pub(super) use show::Show;
 
@@ -192,13 +193,8 @@ fn is_set(settings: &[Setting], name: &str) -> bool {
 
 /// Converts the value of a switch, such as `yes`, to `true` or `false`. Any other value stays as it is.
 fn normalized(flag: &Arg, value: OsString) -> OsString {
-    let text = value.as_encoded_bytes().trim_ascii();
-    let is_among =
-        |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word.as_bytes()));
-    match SWITCH_WORDS.iter().find(|words| is_among(*words)) {
-        Some([intended, ..]) if is_switch(flag) => intended.into(),
-        _ => value,
-    }
+    let is_on = value.to_str().filter(|_| is_switch(flag)).and_then(|text| switch_value(text).ok());
+    is_on.map_or(value, |is_on| is_on.to_string().into())
 }
 
 fn is_blank(text: &OsStr) -> bool {

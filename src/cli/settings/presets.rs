@@ -2,6 +2,10 @@
 //!
 //! A new default is one row. A new preset is one constant in [`PRESETS`], and a switch of its name among the flags.
 
+use data::command::parameters::Settings;
+
+use super::flags::parameters::spec_of;
+
 /// A switch, and the defaults that apply while it is on.
 #[derive(Debug)]
 pub(crate) struct Preset {
@@ -39,6 +43,15 @@ impl Preset {
     /// Returns the names and values of the rows that need no other setting.
     pub(crate) fn unconditional(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         self.rows.iter().filter(|row| row.needs.is_none()).map(|row| (row.name, row.value))
+    }
+
+    /// Applies the rows of the settings that CONFIG SET can change, for a node that has no flags.
+    pub(crate) fn apply_to(&self, settings: &mut Settings) {
+        for (spec, value) in
+            self.unconditional().filter_map(|(name, value)| Some((spec_of(name)?, value)))
+        {
+            spec.set_from_flag(settings, value).expect("a test checks the rows");
+        }
     }
 }
 

@@ -5,7 +5,6 @@
 
 use std::{ffi::OsString, path::PathBuf};
 
-use base::record::Db;
 use data::command::parameters::{SETTINGS, Settings, warn_if_ambiguous};
 use node::Node;
 use os::Configuration;
@@ -70,13 +69,6 @@ impl Configuration for LiveSettings {
         self.saved = settings;
         for setting in self.loaded.all.clone() {
             self.set(&setting, &mut settings);
-        }
-        if settings.policy.order.is_some() && !settings.caches.has(Db::STRONG) {
-            warn!(
-                "max-memory-policy {} applies to no strong database, so at max-memory their writes get OOM; to evict \
-                 there too, add 0 to max-memory-databases ({}), whose 1 and 2 mean the levels quorum and eventual",
-                settings.policy, settings.caches
-            );
         }
         node.set_settings(settings);
     }

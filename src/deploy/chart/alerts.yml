@@ -213,6 +213,22 @@ groups:
           summary: "{{ $labels.instance }} does not keep its lease, so its reads take a round trip"
           runbook: docs/operate/zones.md#reads-without-a-round-trip
 
+      - alert: QuorateEvictsNothing
+        expr: quorate_problem{problem="evicts_nothing"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The eviction policy of {{ $labels.instance }} can evict nothing"
+          runbook: docs/operate/sizing.md#run-a-cache
+
+      - alert: QuorateSettingsDiffer
+        expr: max by (job) (quorate_problem{problem="settings_differ"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The members of {{ $labels.job }} differ in settings that clients can notice"
+          runbook: docs/operate/configuration.md#behave-like-redis
+
       - alert: QuorateIndexFailed
         expr: quorate_problem{problem="index_failed"} == 1
         labels: { severity: warning }

@@ -102,4 +102,5 @@ mod refusal;
 mod reply_to;
 mod setup;
 mod shards;
+mod shared_settings;
 mod standby;

@@ -227,6 +227,16 @@ impl Reactor {
         Ok(())
     }
 
+    /// Changes the settings of a node that has no [`Configuration`].
+    pub fn change_settings(
+        &mut self,
+        change: impl FnOnce(&mut data::command::parameters::Settings),
+    ) {
+        let mut settings = *self.node.settings();
+        change(&mut settings);
+        self.node.set_settings(settings);
+    }
+
     /// Starts asking these seed nodes for their addresses whenever a member is unreachable.
     pub fn start_seed_queries(
         &mut self,

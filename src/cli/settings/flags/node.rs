@@ -8,9 +8,11 @@ use base::{
     members::MemberAddress,
     time::Millis,
 };
-use clap::{ArgAction, Args, ValueEnum, builder::BoolishValueParser};
+use clap::{ArgAction, Args, ValueEnum};
 use data::messages::Events;
 use os::{DataOptions, config::Fsync};
+
+use crate::cli::settings::setting::switch_value;
 
 #[derive(Debug, Args)]
 pub(crate) struct NodeFlags {
@@ -65,9 +67,11 @@ pub(crate) struct NodeFlags {
 
     /// Recover from the archive if all nodes are empty
     ///
-    /// Set it on all nodes. A new cluster then waits until the archive can be read.
+    /// Set it on all nodes. A new cluster then waits until the archive can be read. With --like-redis and an archive
+    /// it is on, unless you give --restore-if-empty=no.
     #[arg(long, value_name = "no", action = ArgAction::Set, num_args = 0..=1, require_equals = true)]
-    #[arg(default_value_t = false, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    #[arg(default_value_t = false, default_missing_value = "true", value_parser = switch_value)]
+    #[arg(hide_default_value = true)]
     pub(crate) restore_if_empty: bool,
 
     /// Sync to disk: always or everysec

@@ -84,6 +84,10 @@ pub enum CommandError<'a> {
         size: usize,
         limit: usize,
     },
+    /// A value exceeds the limit of databases 1 and 2, which no setting raises.
+    WeakValueSize {
+        size: usize,
+    },
     /// An error message made of a prefix, an argument of the request and a suffix.
     Word(&'static str, &'a [u8], &'static str),
     /// An error message that quotes two arguments of the request between three fixed texts.
@@ -91,7 +95,16 @@ pub enum CommandError<'a> {
 }
 
 const MISSING: &str = "this is a Redis command that quorate does not have";
-const USE_STRONG: &str = "use 0 or 3 to 15, or run quorate strong-databases all";
+
+/// Appends the way out to the text of an error that refuses a request because database 1 or 2 is not strong.
+/// `--like-redis` alone is none in an existing cluster, which keeps its databases.
+#[macro_export]
+macro_rules! use_strong {
+    ($text:literal) => {
+        concat!($text, "use 0 or 3 to 15, or run quorate strong-databases all (a new cluster needs only --like-redis)")
+    };
+}
+const USE_STRONG: &str = use_strong!("");
 
 impl<'a> CommandError<'a> {
     /// Whether the command was refused only because the database is not strong.
@@ -188,6 +201,13 @@ impl fmt::Display for CommandError<'_> {
             }
             Self::ValueSize { size, limit } => {
                 write!(f, "{TOO_LONG}: it has {size} bytes, the limit is {limit}")
+            }
+            Self::WeakValueSize { size } => {
+                write!(
+                    f,
+                    "{}; {USE_STRONG}",
+                    Self::ValueSize { size, limit: base::record::VALUE_SIZE_MAX }
+                )
             }
             Self::Word(before, word, after) => write!(f, "{before}{}{after}", quoted(word)),
             Self::Words([before, between, after], first, second) => {

@@ -21,12 +21,13 @@ use base::{
     rng::Rng,
 };
 
-const BETWEEN_DATABASES: &str =
-    "ERR this needs two strong databases; use 0 or 3 to 15, or run quorate strong-databases all";
-const PUBSUB_NEEDS_STRONG: &str =
-    "ERR a transaction with PUBLISH or PUBSUB needs a strong database; SELECT 0 before MULTI";
-const FUNCTION_NEEDS_STRONG: &str =
-    "ERR a transaction with FUNCTION needs a strong database; SELECT 0 before MULTI";
+const BETWEEN_DATABASES: &str = crate::use_strong!("ERR this needs two strong databases; ");
+const PUBSUB_NEEDS_STRONG: &str = crate::use_strong!(
+    "ERR a transaction with PUBLISH or PUBSUB needs a strong database; SELECT 0 before MULTI; "
+);
+const FUNCTION_NEEDS_STRONG: &str = crate::use_strong!(
+    "ERR a transaction with FUNCTION needs a strong database; SELECT 0 before MULTI; "
+);
 const NOT_IN_TRANSACTION: &str = "ERR Command not allowed inside a transaction";
 
 /// Runs commands on database 1 or 2.
@@ -73,7 +74,10 @@ impl RecordExecutor {
             reply.rewind(start);
             return Err(CommandError::NeedsStrong { name: called.title() });
         }
-        outcome.map(|()| performed)
+        outcome.map(|()| performed).map_err(|error| match error {
+            CommandError::ValueSize { size, .. } => CommandError::WeakValueSize { size },
+            other => other,
+        })
     }
 }
 

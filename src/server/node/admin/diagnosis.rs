@@ -11,6 +11,7 @@ use crate::{
     },
     peers::{Peer, Service},
     refusal::Refusal,
+    shared_settings::{self, SharedSettings},
 };
 use base::{
     probe::{Mutant, planted},
@@ -102,6 +103,7 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
         .chain([zone_problem(node), lease_problem(node)])
+        .chain([eviction_problem(node), shared_settings_problem(node)])
         .flatten()
 }
 
@@ -113,6 +115,24 @@ fn zone_problem(node: &Node) -> Option<(Kind, String)> {
         configuration.voters().count()
     );
     Some((Kind::ZoneHasMajority, text))
+}
+
+fn eviction_problem(node: &Node) -> Option<(Kind, String)> {
+    let text = capacity::eviction::futility(node.databases(), node.settings())?;
+    // A node that is still fetching its keys may get some that it can evict.
+    node.votes().then_some((Kind::EvictsNothing, text))
+}
+
+fn shared_settings_problem(node: &Node) -> Option<(Kind, String)> {
+    let own = SharedSettings::of(node.settings());
+    let live = || node.peers.iter().filter(|peer| peer.links.is_live());
+    let others = || live().filter_map(|peer| Some((peer.id, peer.settings?)));
+    if others().all(|(_, settings)| settings == own) {
+        return None;
+    }
+    let all = others().chain([(node.members.me(), own)]);
+    let named = all.map(|(id, settings)| (node.members.name(id), settings));
+    Some((Kind::SettingsDiffer, shared_settings::problem(named.collect())?))
 }
 
 fn lease_problem(node: &Node) -> Option<(Kind, String)> {

@@ -21,7 +21,7 @@ use crate::{
 use base::{members::MemberAddress, protocol::Protocol, time::Now};
 
 /// The problems that are about other nodes, and that every node therefore finds by itself.
-const ABOUT_OTHERS: [Kind; 7] = [
+const ABOUT_OTHERS: [Kind; 8] = [
     Kind::MemberDown,
     Kind::MemberStalled,
     Kind::ShardDown,
@@ -29,6 +29,7 @@ const ABOUT_OTHERS: [Kind; 7] = [
     Kind::ShardBehind,
     Kind::MoveStuck,
     Kind::ZoneHasMajority,
+    Kind::SettingsDiffer,
 ];
 
 /// Returns the bulletin of this node, given its rate and latencies since the previous one.

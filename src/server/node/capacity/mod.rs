@@ -42,7 +42,8 @@ const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.
 const NO_PROCESS_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'. The data \
     fill their share of max-process-memory, at this node or another member";
 const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory'. Keys are \
-    evicted only from the databases in max-memory-databases (default 1,2), and others hold data: add them there";
+    evicted only from the databases in max-memory-databases (default 1,2), and others hold data: add them there, \
+    as in CONFIG SET maxmemory-databases 0,1,2, which is the default with --like-redis";
 const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'maxmemory'. \
     Tombstones of deleted keys fill it, and wait for members that are down: see STATUS";
 pub(crate) const NO_DISK: &str =

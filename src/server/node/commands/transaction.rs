@@ -28,8 +28,9 @@ use data::{
 };
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
-const WATCHED_ELSEWHERE: &str = "ERR the watched keys are in a strong database, so the queued requests must be too; \
-    SELECT it before MULTI";
+const WATCHED_ELSEWHERE: &str = data::use_strong!(
+    "ERR the watched keys are in a strong database, so the queued requests must be too; SELECT it before MULTI; "
+);
 
 /// The reason why a request is not queued. EXEC is then refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +71,7 @@ pub(super) fn queue(call: &mut Call<'_>, request: Request<'_>) {
             "ERR SELECT of another database is not supported between MULTI and EXEC: a transaction is in one database",
         ),
         Err(NotQueued::OtherLevel) => reply.error(
-            "ERR a transaction can select only strong databases; use 0 or 3 to 15, or run quorate strong-databases all",
+            data::use_strong!("ERR a transaction can select only strong databases; "),
         ),
         Err(NotQueued::Unready(refusal)) => reply.error(refusal),
         Err(NotQueued::Unsupported) => {

@@ -14,6 +14,7 @@ use crate::{
     peers::{Service, hangup::Hangup, users::Trust},
     ports::{directory::Mode, sentinel::Credentials},
     replicas::Source,
+    shared_settings::{self, SharedSettings},
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -196,8 +197,13 @@ impl Node {
         let load = stats.overview.count(Counters { at, requests, latencies });
         let (own, mut encoded) = (own_bulletin(self, now, load), Vec::new());
         own.encode(&mut encoded);
+        let settings = SharedSettings::of(self.settings()).frame();
         for peer in self.peers.iter_mut() {
             peer.ask(&Frame::Bulletin { bulletin: &encoded });
+            let protocol = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
+            if protocol >= Some(shared_settings::PROTOCOL) {
+                peer.ask(&settings);
+            }
         }
         self.monitoring.stats.overview.on_member(at, own);
         let of_shard = self.monitoring.stats.overview.sample(at, self.members.addresses());

@@ -11,6 +11,7 @@ use crate::{
     peers::{Peer, hangup::Hangup},
     placement::Placement,
     ports::directory::{ClientPort, Mode},
+    shared_settings::SharedSettings,
     wire::{
         Frame, FrameStep, answers, horizon, identities, membership, opening, questions, stream,
     },
@@ -332,6 +333,10 @@ impl Node {
                 self.on_locate(from, id, (db, strong), key);
             }
             Frame::Bulletin { bulletin } => self.on_bulletin(now, from, bulletin)?,
+            Frame::Settings { says_redis, has_policy, evicts_strong } => {
+                let peer = self.peers.get_mut(from).ok_or(Hangup::Unexpected)?;
+                peer.settings = Some(SharedSettings { says_redis, has_policy, evicts_strong });
+            }
             Frame::DiskSpace { usable } => self.on_disk_space(from, usable),
             Frame::Memory { .. } => self.on_memory(from, frame),
             Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),

@@ -245,6 +245,8 @@ impl Node {
             return Ok(());
         }
         let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
+        // The peer may have restarted with other settings, or with a release that reports none.
+        peer.settings = None;
         let duplicate = peer.on_answered_at_address(&self.replica, asked_ms, incarnation);
         if !peer.is_undecided {
             self.numbering.on_member_decided(peer.all_are_strong);

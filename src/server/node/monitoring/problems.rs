@@ -47,11 +47,13 @@ pub(crate) enum Kind {
     CatchUpBlocked,
     ZoneHasMajority,
     LeaseLapses,
+    EvictsNothing,
+    SettingsDiffer,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 40] = [
+    pub(crate) const NAMES: [&str; 42] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -92,6 +94,8 @@ impl Kind {
         "catch_up_blocked",
         "zone_has_majority",
         "lease_lapses",
+        "evicts_nothing",
+        "settings_differ",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -110,6 +114,8 @@ impl Kind {
             Self::NoLeader => Some("outage"),
             Self::ZoneHasMajority => Some("zones"),
             Self::LeaseLapses => Some("lease"),
+            Self::EvictsNothing => Some("eviction"),
+            Self::SettingsDiffer => Some("settings"),
             Self::DatabasesDiffer | Self::DatabaseRefusals => Some("databases"),
             Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
                 Some("shards")

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{LinkId, checkpoint::Activity, wire::Frame};
+use crate::{LinkId, checkpoint::Activity, shared_settings::SharedSettings, wire::Frame};
 use base::{
     limits::Timing,
     members::{Ids, Members, Quorums, Votes},
@@ -59,6 +59,8 @@ pub(crate) struct Peer {
     pub(crate) all_are_strong: bool,
     /// Whether the peer's value of `all_are_strong` was still provisional.
     pub(crate) is_undecided: bool,
+    /// What the peer has last reported of its settings.
+    pub(crate) settings: Option<SharedSettings>,
     pub(crate) logs: Logs,
     pub(crate) callers: Callers,
     pub(crate) users: UsersReports,
@@ -90,6 +92,7 @@ impl Peer {
             is_candidate: true,
             all_are_strong: false,
             is_undecided: false,
+            settings: None,
             logs: Logs::default(),
             callers: Callers::default(),
             users: UsersReports::default(),

@@ -20,8 +20,9 @@ use base::{
 const OUT_OF_RANGE: &str = "ERR DB index is out of range";
 const NOT_32_BITS: &str =
     "ERR value is out of range, value must between -2147483648 and 2147483647";
-const NOT_STRONG: &str = "ERR databases 1 and 2 have other consistency levels, and can't be part of an atomic request; \
-use 0 or 3 to 15, or run quorate strong-databases all";
+const NOT_STRONG: &str = crate::use_strong!(
+    "ERR databases 1 and 2 have other consistency levels, and can't be part of an atomic request; "
+);
 const NOT_PERMITTED: &str = "NOPERM No permissions to access database";
 
 /// The database that SELECT chooses.

@@ -1,7 +1,8 @@
 //! The state of a connection that gets unrequested output: by Pub/Sub, CLIENT TRACKING or PSYNC.
 
-pub(crate) const NO_TRACKING_HERE: &str = "ERR CLIENT TRACKING needs a strong database: no node sees all changes of \
-    databases 1 and 2 in time; use 0 or 3 to 15, or run quorate strong-databases all";
+pub(crate) const NO_TRACKING_HERE: &str = data::use_strong!(
+    "ERR CLIENT TRACKING needs a strong database: no node sees all changes of databases 1 and 2 in time; "
+);
 
 /// The keys for which a client receives invalidations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -144,9 +144,7 @@ impl Connection {
             RequestError::BulkSize { size, max } if max < limits.bulk_size_max => {
                 self.multi.mark_broken();
                 self.begin_reply();
-                self.say(style, |reply| {
-                    CommandError::ValueSize { size, limit: VALUE_SIZE_MAX }.write(reply)
-                });
+                self.say(style, |reply| CommandError::WeakValueSize { size }.write(reply));
             }
             _ => self.refuse(error, style),
         }
