@@ -28,6 +28,13 @@ pub(crate) const LOGIN_KEYS: [&str; 10] = [
 pub(crate) const SWITCH_WORDS: [[&str; 5]; 2] =
     [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];
 
+/// Parses the value of a switch, such as `yes` or `0`.
+pub(crate) fn switch_value(text: &str) -> Result<bool, &'static str> {
+    let [is_on, is_off] = SWITCH_WORDS
+        .map(|words| words.iter().any(|word| text.trim_ascii().eq_ignore_ascii_case(word)));
+    (is_on || is_off).then_some(is_on).ok_or("it must be yes or no")
+}
+
 /// Reads and parses the file. Errors don't quote it: the path may name the wrong file, which could contain a secret.
 pub(crate) fn read(path: &Path) -> Result<Document<String>, Failure> {
     let text = text_file::read(path).map_err(Failure::refused)?;

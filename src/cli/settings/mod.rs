@@ -27,14 +27,12 @@ use tool::Failure;
 
 use super::{
     arguments::{failure_of, refuse_passwords},
-    config_file::{is_login_variable, variable},
+    config_file::{is_login_variable, switch_value, variable},
     paths,
 };
 pub(super) use reload::LiveSettings;
 pub(super) use setting::is_switch;
-use setting::{
-    ARCHIVE, CONFIG, Origin, PORT, Setting, is_for_one_start, name_of, names_of, switch_value,
-};
+use setting::{ARCHIVE, CONFIG, Origin, PORT, Setting, is_for_one_start, name_of, names_of};
 pub(super) use show::Show;
 
 pub(super) use flags::{Flags, standby::source_addresses};

@@ -5,7 +5,6 @@ use std::{ffi::OsString, fmt, path::PathBuf};
 use clap::Arg;
 
 use super::flags::node::FOR_ONE_START;
-use crate::cli::config_file::SWITCH_WORDS;
 
 pub(super) const PORT: &str = "port";
 pub(super) const CONFIG: &str = "config";
@@ -63,13 +62,6 @@ pub(super) fn names_of(flag: &Arg) -> impl Iterator<Item = &str> {
 /// Whether a flag needs no value. A switch that a preset turns on may have one, as in `--restore-if-empty=no`.
 pub(in crate::cli) fn is_switch(flag: &Arg) -> bool {
     !flag.get_action().takes_values() || flag.is_require_equals_set()
-}
-
-/// Parses the value of a switch, such as `yes` or `0`.
-pub(super) fn switch_value(text: &str) -> Result<bool, &'static str> {
-    let [is_on, is_off] = SWITCH_WORDS
-        .map(|words| words.iter().any(|word| text.trim_ascii().eq_ignore_ascii_case(word)));
-    (is_on || is_off).then_some(is_on).ok_or("it must be yes or no")
 }
 
 /// Whether a flag is meant for a single start. It can't be set in a variable or the file, which would apply to every

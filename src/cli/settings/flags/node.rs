@@ -12,7 +12,7 @@ use clap::{ArgAction, Args, ValueEnum};
 use data::messages::Events;
 use os::{DataOptions, config::Fsync};
 
-use crate::cli::settings::setting::switch_value;
+use crate::cli::config_file::switch_value;
 
 #[derive(Debug, Args)]
 pub(crate) struct NodeFlags {

@@ -267,7 +267,7 @@ pub(crate) fn futility(databases: Databases<'_>, settings: &Settings) -> Option<
         return None;
     }
     let limit = settings.data_limit();
-    let is_near = limit > 0 && super::counted(databases) > limit / 10 * 9;
+    let is_near = limit > 0 && counted(databases) > limit / 10 * 9;
     let spares = is_near && spares_a_database(databases, settings);
     let has_keys = |db| has_evictable(databases, db, false);
     let why = if !caches.has(Db::STRONG) && (spares || !caches.iter().any(has_keys)) {

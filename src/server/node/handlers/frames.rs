@@ -11,7 +11,6 @@ use crate::{
     peers::{Peer, hangup::Hangup},
     placement::Placement,
     ports::directory::{ClientPort, Mode},
-    shared_settings::SharedSettings,
     wire::{
         Frame, FrameStep, answers, horizon, identities, membership, opening, questions, stream,
     },
@@ -333,10 +332,7 @@ impl Node {
                 self.on_locate(from, id, (db, strong), key);
             }
             Frame::Bulletin { bulletin } => self.on_bulletin(now, from, bulletin)?,
-            Frame::Settings { says_redis, has_policy, evicts_strong } => {
-                let peer = self.peers.get_mut(from).ok_or(Hangup::Unexpected)?;
-                peer.settings = Some(SharedSettings { says_redis, has_policy, evicts_strong });
-            }
+            Frame::Settings { .. } => self.peers.on_settings(from, frame),
             Frame::DiskSpace { usable } => self.on_disk_space(from, usable),
             Frame::Memory { .. } => self.on_memory(from, frame),
             Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),
@@ -378,7 +374,6 @@ impl Node {
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, false), (is_last, part))?
             }
-
             opening!() | stream!() | answers!() | membership!() | identities!() | horizon!() => {
                 return Err(Hangup::Unexpected);
             }

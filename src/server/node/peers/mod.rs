@@ -221,6 +221,14 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
+    /// Records what a peer reports of its settings.
+    pub(crate) fn on_settings(&mut self, from: NodeId, frame: Frame<'_>) {
+        let Frame::Settings { says_redis, has_policy, evicts_strong } = frame else { return };
+        if let Some(peer) = self.get_mut(from) {
+            peer.settings = Some(SharedSettings { says_redis, has_policy, evicts_strong });
+        }
+    }
+
     pub(crate) fn new(members: &Members, now: Now) -> Self {
         let all = members.peers().map(|id| Peer::new(id, now)).collect();
 
