@@ -20,6 +20,7 @@ use super::{
 /// A value other than the default for each setting, as the file has it. `@` is a folder, and `#N` a free port.
 const EXAMPLES: &str = r#"
 port = #0
+like-redis = true
 peers = ["localhost:#0"]
 join = ["localhost:#0"]
 data = "@/run/data"
