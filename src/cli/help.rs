@@ -6,6 +6,8 @@ use std::ffi::OsString;
 
 use clap::{Arg, Command, error::ErrorKind};
 
+use super::settings::is_switch;
+
 /// The subcommands by task. Each is in exactly one group.
 pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Get started", &["demo", "cli"]),
@@ -24,10 +26,10 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
 /// The end of `quorate -h`.
 const OVERVIEW: &str = "\
 Examples:
-  quorate demo                        run three nodes on ports 9000-9002
-  quorate 9000                        run a single node
-  quorate 9001 --join 9000            add a node to its cluster
-  quorate status --at db1:9000        ask a node; a port alone means localhost
+  quorate demo                            run three nodes on ports 9000-9002
+  quorate 9000 --like-redis               run a node with Redis' defaults
+  quorate 9001 --like-redis --join 9000   add a node to its cluster
+  quorate status --at db1:9000            ask a node; a port alone is localhost
 
 `quorate --help` describes the commands and the flags of a node.
 `quorate COMMAND -h` and `quorate COMMAND --help` describe one command.
@@ -134,7 +136,7 @@ fn without_details(command: Command) -> Command {
 fn on_one_line(flag: Arg) -> Arg {
     let mut line = flag.get_help().map(ToString::to_string).unwrap_or_default();
     let flag = flag.long_help(None::<&str>);
-    if !flag.get_action().takes_values() {
+    if is_switch(&flag) {
         return flag;
     }
     if let [default] = flag.get_default_values() {

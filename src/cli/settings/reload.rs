@@ -1,10 +1,10 @@
 //! The settings of a running node: SIGHUP and CONFIG REWRITE.
 //!
-//! A reload applies only what has changed in the file. So a SIGHUP does not undo a CONFIG SET.
+//! A reload applies only what has changed in the file. So a SIGHUP does not undo a CONFIG SET. Turning a preset
+//! on or off needs a restart, so that it never applies in part, and never overrides a CONFIG SET either.
 
 use std::{ffi::OsString, path::PathBuf};
 
-use base::record::Db;
 use data::command::parameters::{SETTINGS, Settings, warn_if_ambiguous};
 use node::Node;
 use os::Configuration;
@@ -70,13 +70,6 @@ impl Configuration for LiveSettings {
         for setting in self.loaded.all.clone() {
             self.set(&setting, &mut settings);
         }
-        if settings.policy.order.is_some() && !settings.caches.has(Db::STRONG) {
-            warn!(
-                "max-memory-policy {} applies to no strong database, so at max-memory their writes get OOM; to evict \
-                 there too, add 0 to max-memory-databases ({}), whose 1 and 2 mean the levels quorum and eventual",
-                settings.policy, settings.caches
-            );
-        }
         node.set_settings(settings);
     }
 
@@ -90,6 +83,7 @@ impl Configuration for LiveSettings {
         }
         let mut settings = *node.settings();
         for (at, new) in loaded.all.into_iter().enumerate() {
+            let new = if new.origin.is_default() { self.loaded.defaults[at].clone() } else { new };
             if new.value == self.loaded.all[at].value {
                 continue;
             }
@@ -129,7 +123,9 @@ impl Configuration for LiveSettings {
                         "setting saved, but the {origin} overrides it at the next start"
                     );
                 }
-                (Some((_, new)), Origin::File { .. } | Origin::Default) => *value = new.into(),
+                (Some((_, new)), Origin::File { .. } | Origin::Preset(_) | Origin::Default) => {
+                    *value = new.into()
+                }
                 (None, _) => {}
             }
         }

@@ -333,6 +333,7 @@ impl Node {
                 self.on_locate(from, id, (db, strong), key);
             }
             Frame::Bulletin { bulletin } => self.on_bulletin(now, from, bulletin)?,
+            Frame::Settings { .. } => self.peers.on_settings(from, frame),
             Frame::DiskSpace { usable } => self.on_disk_space(from, usable),
             Frame::Memory { .. } => self.on_memory(from, frame),
             Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),
@@ -374,7 +375,6 @@ impl Node {
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, false), (is_last, part))?
             }
-
             opening!() | stream!() | answers!() | membership!() | identities!() | horizon!() => {
                 return Err(Hangup::Unexpected);
             }
