@@ -18,19 +18,18 @@ Examples:
   quorate restore monday.backup --data ./new-9000      start a new cluster from the copy
 
 With --at, any node of the cluster will do: it lists the others. The file has every write that was
-acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15,
-are one consistent snapshot. They and database 1 need a majority of the nodes; database 2 needs all,
-unless it is empty at a majority: then it is left out, and the output says so.
+acknowledged before the backup began, and perhaps later ones. It is one consistent snapshot, and
+needs a majority of the nodes.
 If too many are down, no file is written and the exit code is 1. With several shards the file has
 all of them, even while slots move, and each slot is consistent in itself. The user needs the ACL
 rules %R~* alldbs +info +status +select +snapshot +records.
 
 With DIR, the file has the data of this one node, which may lack writes that the cluster has
-acknowledged. The strong databases include what its log knows to be committed. The output says how
+acknowledged. It includes what its log knows to be committed. The output says how
 much may be missing. If the cluster has several shards, the file has only the slots of this node's
 shard.
 
-With --before, the file has the strong databases exactly as they were before a time, like
+With --before, the file has the keys exactly as they were before a time, like
 2026-03-01T14:30:00Z or '10m ago', or before a position that `quorate history` lists. 'end' is the
 end of the history. DIR may also be an archive. With shards, give a time or, with --at, a position
 for each shard, like 0:812,1:790. With --at, the user also needs &* +shards|json +history. Users
@@ -62,13 +61,14 @@ pub(crate) struct BackupFlags {
     #[arg(long, value_name = "HOST:PORT,...")]
     from: Option<String>,
 
-    /// Copy only these of the databases 0, 1 and 2 [default: all]
+    /// Copy only these groups of databases; 0 is all strong ones [default: all]
     ///
-    /// 0 stands for all strong ones. It needs a running cluster.
+    /// 1 is the weaker database quorum, and 2 is eventual, which needs all nodes unless it is empty at a majority. In
+    /// these two, each key is saved at its own moment. The flag needs a running cluster.
     #[arg(long, value_enum, value_name = "DB,...", value_delimiter = ',')]
     db: Vec<DbFlag>,
 
-    /// Copy the strong databases as they were before this time or position
+    /// Copy the keys as they were before this time or position
     #[arg(long, value_name = "TIME", value_parser = Before::parse, conflicts_with = "db")]
     before: Option<Before>,
 

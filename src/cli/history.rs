@@ -23,7 +23,7 @@ Examples:
 It lists FLUSHALL, FLUSHDB and SWAPDB with their user and address, deleted collections of 1,000
 elements or more, and mass deletions: at least 100 keys of a database within a second. Expiry,
 eviction and slot moves don't count. It ends with the command that undoes the last event that is not
-routine. Only the strong databases have a history.
+routine.
 
 A TIME has a zone, like 2026-03-01T14:30:00Z, or is an age, like '10m ago', or a Unix time. Any
 other number, or position:N, is a position in the log. Times are printed in UTC.

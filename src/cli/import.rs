@@ -12,7 +12,7 @@ use super::{durations, login::MigrationFlags, restore::ResumeFlags};
 const EXAMPLES: &str = "\
 Examples:
   quorate import dump.rdb --dry-run                 check the file, and list what would be left out
-  quorate import dump.rdb --at localhost:9000       import databases 0 and 3 to 15 of the file
+  quorate import dump.rdb --at localhost:9000       import the keys of the file
   quorate import redis://db1:6379 --db 0,5=5,1=3    from a server: databases 0 and 5, and 1 into 3
   quorate import redis://db1:6379 --replace-all     after a rehearsal: delete what is here first
   quorate import redis://db1:6379 --follow          copy a server, and keep applying its writes
@@ -20,11 +20,9 @@ Examples:
   redis-cli -h db1 --rdb - | quorate import -       import a snapshot of a server
 
 Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and
-replace keys of the same name. Unsupported keys are left out and listed. Databases 0 and 3 to 15 are
-strong here, and keep their numbers unless --db or the URL chooses. 1 and 2 have weaker consistency
-levels and only strings unless the nodes run with --strong-databases all. A file is checked to its
-end before the first key is written. Function libraries are imported too, and replace those of the
-same name.
+replace keys of the same name. Unsupported keys are left out and listed. Databases keep their numbers
+unless --db or the URL chooses. A file is checked to its end before the first key is written.
+Function libraries are imported too, and replace those of the same name.
 
 Keys that the cluster already has and the source lacks stay, with a warning. --replace-all first
 deletes all keys of the databases that are imported into.

@@ -135,7 +135,7 @@ enum Command {
     Shards(admin::shards::Shards),
     /// Shows the state of a cluster as one of its nodes sees it
     Status(admin::status::Status),
-    /// Makes databases 1 and 2 strong, or restores their weaker levels
+    /// Switches a running cluster to 16 strong databases, or back
     StrongDatabases(admin::strong_databases::StrongDatabases),
     /// Shows load, latency, lag and memory of all nodes, until you press q
     Top(admin::top::Top),

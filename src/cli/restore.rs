@@ -15,7 +15,6 @@ Examples:
   quorate restore monday.backup --data ./new-9000      create a data directory
   quorate 9000 --peers ... --data ./new-9000           start a new cluster; other nodes start empty
   quorate restore monday.backup --at localhost:9000    write the keys to a running cluster
-  quorate restore monday.backup --at localhost:9000 --db 0,2
   quorate restore monday.backup --at localhost:9000 --only-db 3        restore only database 3
   quorate restore monday.backup --at localhost:9000 --only-db 0=5      restore database 0 into 5
   quorate restore monday.backup --at localhost:9000 --match 'job:*' --into-db 9
@@ -30,17 +29,17 @@ The whole backup is checked before anything is written. An archive gives the key
 also the users unless flags select keys.
 
 With --data, one restored directory is enough for a new cluster: it serves once all nodes have
-connected. If several nodes start from backups, the strong databases are those of the newest backup,
-and in databases 1 and 2 the newest version of each key wins. All nodes need the same --peers, and
-no --join. A restored node refuses nodes that still have their old data; to restore into a cluster
+connected. If several nodes start from backups, the newest backup wins. All nodes need the same
+--peers, and no --join.
+A restored node refuses nodes that still have their old data; to restore into a cluster
 that has data, use --at. If the backup has users and settings, the new cluster gets them.
 
 With --at, each key of the backup goes to the database of its number, and overwrites the key of the
 same name. Deleted and expired keys are left out. If the URL names a database other than 0, the keys
 go there; a backup with keys in several databases then needs --only-db. Function libraries
 replace those of the same name. With --missing-only, a key that exists stays as it is, even if a
-client creates it during the restore; the levels quorum and eventual can't promise the latter. Users
-change only with --with-users or --only-users, and users that the backup lacks stay.
+client creates it during the restore. Users change only with --with-users or --only-users, and
+users that the backup lacks stay.
 The default --timeout is 60 seconds, and 5 to connect.
 
 With --rdb, the file gets the oldest RDB version that holds the data. Redis 7.2 and Valkey 8 load
@@ -153,9 +152,9 @@ impl RestoreFlags {
 
 #[derive(Debug, Args)]
 struct SelectionFlags {
-    /// Restore only these of the databases 0, 1 and 2 [default: all]
+    /// Restore only these groups of databases; 0 is all strong ones [default: all]
     ///
-    /// 0 stands for all strong ones. It needs --to or --rdb.
+    /// 1 is the weaker database quorum, and 2 is eventual. The flag needs --to or --rdb.
     #[arg(long, value_enum, value_name = "DB,...", value_delimiter = ',')]
     #[arg(conflicts_with_all = ["data", "only_users"])]
     db: Vec<DbFlag>,
@@ -234,7 +233,7 @@ pub(super) fn cluster(text: &str) -> Result<ClusterIdentity, &'static str> {
 }
 
 fn database(word: &str) -> Result<Destination, &'static str> {
-    Destination::parse(word).ok_or("it must be a database from 0 to 15, quorum or eventual")
+    Destination::parse(word).ok_or("it must be a database from 0 to 15")
 }
 
 fn mapping(text: &str) -> Result<(Destination, Option<Destination>), &'static str> {

@@ -223,9 +223,7 @@ fn all_nodes_can_be_given_one_list_with_spaces() {
     let mut node = Running::start(&[&port.to_string(), "--peers", &own, &peer.to_string()]);
     let peers = &node.lines(2)[1];
     assert!(peers.contains(&format!("localhost:{peer}; this node is ")), "{peers}");
-    assert!(peers.ends_with(
-        "a majority is 2 of 2: while one node is down, only the eventual database serves requests"
-    ));
+    assert!(peers.ends_with("a majority is 2 of 2: while one node is down, requests are refused"));
 }
 
 #[test]

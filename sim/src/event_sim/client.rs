@@ -347,8 +347,11 @@ impl World<'_> {
             |it: &Members| it.configuration().stage == Stage::Joint && !it.own().stays();
         let names_problem = || {
             let node = host.node.as_ref();
-            node.is_none_or(|it| !it.problem_names(now).is_empty() || is_leaving(it.members()))
-                || is_link_too_slow()
+            // A copy that lacks keys explains no refusal.
+            let explains = |name: &&str| *name != "keys_not_copied";
+            node.is_none_or(|it| {
+                it.problem_names(now).iter().any(explains) || is_leaving(it.members())
+            }) || is_link_too_slow()
         };
         let judged = self.refusals.check(entry, host.incarnation, names_problem);
         self.note_claim(judged);

@@ -11,9 +11,9 @@ pub(super) fn group(kind: &str) -> usize {
         | "Record" | "Watermark" => 0,
         "Campaign" | "Heartbeat" | "Outdated" | "PreCampaign" | "PreVote" | "Stand" | "Suggest"
         | "TermStarts" | "Transfer" | "Vote" => 1,
-        "Answer" | "Answers" | "Ask" | "Clients" | "Forward" | "FullAnswers" | "Gone"
-        | "ListClients" | "Locate" | "Located" | "Query" | "QueryFull" | "ReadIndex" | "Relay"
-        | "Replies" | "Subscriptions" | "Used" | "Waits" => 2,
+        "Answer" | "Answers" | "Ask" | "AskWeakerKeys" | "WeakerKeys" | "Clients" | "Forward"
+        | "FullAnswers" | "Gone" | "ListClients" | "Locate" | "Located" | "Query" | "QueryFull"
+        | "ReadIndex" | "Relay" | "Replies" | "Subscriptions" | "Used" | "Waits" => 2,
         "Compare" | "Copy" | "Declined" | "Differ" | "DisasterStart" | "DisasterStarting"
         | "Flushed" | "Formation" | "Formed" | "Horizon" | "Known" | "Offer" | "Prepared"
         | "Recorded" | "Recover" | "Round" | "RoundOver" | "ShowAll" | "Snapshot"

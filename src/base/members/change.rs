@@ -229,8 +229,7 @@ fn remove(
         }
         (_, false, false) => {
             return Err(format!(
-                "{name} is not in reach; start it, or add --dead if it never comes back. Then writes to \
-                 database 2 that only it has are lost"
+                "{name} is not in reach; start it, or add --dead if it never comes back"
             ));
         }
         (_, true, false) => Intent::Dead,

@@ -91,9 +91,9 @@ enum Change {
 struct LeavingMember {
     /// The member's id in the list of members
     id: String,
-    /// The member will never come back; some writes may be lost
+    /// The member will never come back
     ///
-    /// Those are the writes to database 2 that only it has.
+    /// Writes to the weaker database eventual that only this member has are lost.
     #[arg(long)]
     dead: bool,
 }

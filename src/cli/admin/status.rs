@@ -65,7 +65,7 @@ impl Status {
         };
         if !is_reached {
             return Err(Failure::Remote(format!(
-                "{node} reaches no majority, so the levels strong and quorum refuse requests there"
+                "{node} reaches no majority, so requests are refused there"
             )));
         } else if !critical.is_empty() {
             let critical = escape_controls(critical);

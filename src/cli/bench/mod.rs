@@ -39,7 +39,7 @@ const COMPARISON: &str = "Comparison";
 const EXAMPLES: &str = "\
 Examples:
   quorate bench localhost:9000,localhost:9001,localhost:9002
-  quorate bench --level strong,quorum,eventual --reads 90    compare the three levels
+  quorate bench --reads 90                                   send nine reads for each write
   quorate bench --against localhost:6379 --rounds 5          compare with a Redis server
   quorate bench --rate 2000 --seconds 20                     send 2000 requests a second
   quorate bench --zipf --keys 1000000 --value-size 100-4000 --pipeline 16 --json
@@ -49,7 +49,7 @@ that stalls then gets fewer requests, and the percentiles hide a part of the sta
 (coordinated omission). With --rate, requests are due at fixed times (an open loop): latency counts
 from then, to about 0.1 ms, and requests that could not be sent are reported.
 
-It writes keys named bench:... and leaves them there. Exit code 1: for one of the servers or levels,
+It writes keys named bench:... and leaves them there. Exit code 1: for one of the servers,
 no request succeeded. The default --timeout is 5 seconds. Nodes that do not answer at the start are
 left out with a warning.";
 
@@ -62,9 +62,9 @@ pub(crate) struct Bench {
     #[arg(value_name = "HOST:PORT,...")]
     nodes: Vec<String>,
 
-    /// Measure strong, quorum or eventual
+    /// Measure these consistency levels
     ///
-    /// Several levels are compared with each other.
+    /// The levels are strong, quorum and eventual. Several levels are compared with each other.
     #[arg(
         long,
         value_enum,

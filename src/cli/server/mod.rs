@@ -271,10 +271,7 @@ fn cluster_lines(listening: &[SocketAddr], members: &Members) -> String {
     let majority = match (members.configuration().voters().count(), members.quorum()) {
         _ if !members.own().is_voter => "it votes once it has all data".to_owned(),
         (1, _) => "it is a majority by itself".to_owned(),
-        (2, _) => {
-            "a majority is 2 of 2: while one node is down, only the eventual database serves requests"
-                .to_owned()
-        }
+        (2, _) => "a majority is 2 of 2: while one node is down, requests are refused".to_owned(),
         (count, quorum) => format!("a majority is {quorum} of {count}"),
     };
     format!(

@@ -56,8 +56,7 @@ Examples:
   quorate cli -p 9001 GET name                send one command
   quorate cli db1:9001 GET name               send it to another host
   quorate cli db1,db2,db3 GET name            send it to the first available of these nodes
-  quorate cli redis://:PASSWORD@db1:9001/2    connect by a URL with password and database
-  quorate cli --level eventual SET name john  use the database of this level
+  quorate cli redis://:PASSWORD@db1:9001/3    connect by a URL with password and database
   quorate cli --json MGET a b                 print JSON for programs
   cat photo.jpg | quorate cli -x SET photo    take the last argument from stdin
   quorate cli < commands.txt                  send a file: one command per line, # begins a comment
@@ -96,9 +95,11 @@ pub(crate) struct Cli {
     #[arg(short = 'n', long, value_name = "DB")]
     db: Option<u16>,
 
-    /// Use the database of this level
+    /// Use the database of this consistency level
+    ///
+    /// The levels are strong, quorum and eventual.
     #[arg(long, value_enum, conflicts_with = "db", hide_possible_values = true)]
-    #[arg(value_name = "strong|quorum|eventual")]
+    #[arg(value_name = "LEVEL")]
     level: Option<Level>,
 
     /// Use RESP2

@@ -43,7 +43,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} reaches a majority but no leader, and refuses strong requests"
+          summary: "{{ $labels.instance }} reaches a majority but no leader, and refuses requests"
           runbook: docs/operate/failures.md#majority-lost
 
       # The busy leader answers no scrape, so its followers report it.
@@ -116,7 +116,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Database 1 of {{ $labels.job }} waits for a member that is down"
-          runbook: docs/operate/failures.md#database-1-waits-for-a-member
+          runbook: docs/develop/weaker-databases.md#database-1-waits-for-a-member
 
       - alert: QuorateDataDamaged
         expr: quorate_problem{problem="data_damaged"} == 1
@@ -254,7 +254,7 @@ groups:
         expr: quorate_problem{problem="clock_wrong"} == 1
         labels: { severity: critical }
         annotations:
-          summary: "The clock of {{ $labels.instance }} is wrong, and it refuses writes to databases 1 and 2"
+          summary: "The clock of {{ $labels.instance }} is wrong"
           runbook: docs/operate/failures.md#clock-wrong
 
       - alert: QuorateClockOffset

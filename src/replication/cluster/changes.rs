@@ -281,8 +281,7 @@ impl Cluster {
                 )
             }
             (_, Change::Rescue { .. }) if has_majority => {
-                "a majority votes, so no rescue is needed; use: members remove ID --dead. That loses only the \
-                 writes to database 2 that no other member has".to_owned()
+                "a majority votes, so no rescue is needed; use: members remove ID --dead".to_owned()
             }
             (_, Change::Rescue { accepts_loss: false, .. }) if keeps_all => LOST_DISKS.to_owned(),
             (_, Change::Rescue { accepts_loss: false, .. }) => format!(

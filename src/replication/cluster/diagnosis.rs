@@ -240,8 +240,7 @@ impl Cluster {
             ),
             NotVoting::Restored => format!(
                 "{name} has the data of a backup or an unfinished copy (to complete a restore, \
-                 move the files of the others aside; --cold-start on those goes on from their \
-                 strong databases instead, and merges databases 1 and 2)"
+                 move the files of the others aside; --cold-start on those goes on from their data instead)"
             ),
             _ => {
                 format!(

@@ -154,7 +154,7 @@ impl Clock {
                 reached(Hook::ClockWrong);
                 tracing::warn!(
                     "the clock of this node is {}; set it right. Until then this node leaves leading to \
-                     the others, and refuses writes in databases 1 and 2",
+                     the others",
                     self.error()
                 );
             }

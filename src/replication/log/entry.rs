@@ -160,6 +160,12 @@ pub enum Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
+    /// Whether the entry gives a key of the weaker databases a value.
+    #[must_use]
+    pub const fn is_weaker_key(&self) -> bool {
+        matches!(self, Self::Record(Record { db: Db::QUORUM | Db::EVENTUAL, value: Some(_), .. }))
+    }
+
     pub fn encode(&self, out: &mut Vec<u8>) {
         if let Self::Record(record) = self {
             out.extend_from_slice(&head(record.encoded_size(), RECORD));

@@ -155,8 +155,8 @@ impl<'a> LeaderClient<'a> {
         Err(Failure::Remote(format!("{nodes} refused {request}: {}", escape_controls(error))))
     }
 
-    /// Returns the number of keys in a database.
-    pub fn count_keys(&mut self, db: u8) -> Result<u64, Failure> {
+    /// Returns the number of keys in the database with this number or name.
+    pub fn count_keys(&mut self, db: impl std::fmt::Display) -> Result<u64, Failure> {
         // A new connection would count database 0, so both requests are repeated together.
         loop {
             self.call(&["SELECT", &db.to_string()])?;

@@ -110,6 +110,8 @@ frames! {
         62 Relay { id: u64, key: &'a [u8] as Rest },
         /// Asks for the clients that have a name.
         80 ListClients { id: u64 },
+        /// Asks whether the receiver has keys in the weaker databases. Since protocol 22.
+        78 AskWeakerKeys { id: u64 },
         /// CLIENT PAUSE: the receiver is to hold its clients' writes, or `all` their requests.
         93 Pause { id: u64, ms: u64, all: bool },
         /// CLIENT UNPAUSE.
@@ -161,6 +163,8 @@ frames! {
         68 Users { trust: u8, digest: u128 },
         /// Answers a `ListClients` with those clients' lines of CLIENT LIST.
         81 Clients { id: u64, lines: &'a [u8] as Rest },
+        /// Answers an `AskWeakerKeys`.
+        79 WeakerKeys { id: u64, has_keys: bool },
         /// Answers an `Unpause`, or a `Pause` once the sender's earlier writes are answered.
         95 PauseConfirmed { id: u64 },
         /// Answers a `Kill` with the number of connections that the sender has closed.

@@ -85,7 +85,7 @@ impl MalformedPart {
 
 impl fmt::Display for MalformedPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the strong databases are malformed: {}", self.0)
+        write!(f, "the keys are malformed: {}", self.0)
     }
 }
 

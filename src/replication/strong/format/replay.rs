@@ -52,6 +52,8 @@ pub struct Replay {
     /// Whether some keys do not come from an old table, the data of a release before Raft.
     has_own_keys: bool,
     has_gap: bool,
+    /// Whether a key of the weaker databases was among the other entries of the files.
+    has_weaker_keys: bool,
     all_are_strong: bool,
     shard_state: Option<ShardState>,
     users: LoggedUsers,
@@ -203,6 +205,17 @@ impl Replay {
     #[must_use]
     pub const fn has_gap(&self) -> bool {
         self.has_gap || self.loading.is_some()
+    }
+
+    /// Notes an entry of the files that is not about the strong databases.
+    pub fn skip(&mut self, entry: log::Entry<'_>) {
+        self.has_weaker_keys |= entry.is_weaker_key();
+    }
+
+    /// Whether a [skipped](Self::skip) entry was a key of the weaker databases.
+    #[must_use]
+    pub const fn has_weaker_keys(&self) -> bool {
+        self.has_weaker_keys
     }
 
     /// Whether databases 1 and 2 are strong databases.

@@ -54,6 +54,8 @@ pub struct Walked {
     pub spans: Vec<Span>,
     /// A description of each damage that was found.
     pub damage: Vec<String>,
+    /// Whether the files have keys of the weaker databases, which have no history.
+    pub has_weaker_keys: bool,
 }
 
 /// The result of [`Timeline::recover`].
@@ -244,6 +246,7 @@ impl Timeline {
         let mut damage = Vec::from_iter(starts.filter_map(|start| start.head.clone().err()));
         let (mut spans, mut visited) = (Spans::default(), Position::default());
         let mut next = (first..self.starts.len()).find(|at| self.starts[*at].head.is_ok());
+        let mut has_weaker_keys = false;
         while let Some(start) = next {
             let step: &mut Step<'_> = &mut |replay, due| {
                 if replay.is_exact(self.slots()) {
@@ -258,6 +261,7 @@ impl Timeline {
             };
             let (replay, end) =
                 self.run(disk, start, Run::new(None, &mut |_| {}, step), progress)?;
+            has_weaker_keys |= replay.has_weaker_keys();
             next = self.start_after(start, &replay, &end);
             if let End::Broken(_, Some(found)) = end
                 && !damage.contains(&found)
@@ -265,7 +269,7 @@ impl Timeline {
                 damage.push(found);
             }
         }
-        Ok(Walked { spans: spans.all, damage })
+        Ok(Walked { spans: spans.all, damage, has_weaker_keys })
     }
 
     /// Passes to `visit` the changes that build the state before a point: the keys of a snapshot, and then the
@@ -424,7 +428,10 @@ impl Timeline {
         let (origin, later) = (self.starts[start].origin, &self.starts[start + 1..]);
         let mut end = End::Exhausted;
         let mut take = |frame: Seq, entry: Entry<'_>| {
-            let Entry::Strong(part) = entry else { return ControlFlow::Continue(()) };
+            let Entry::Strong(part) = entry else {
+                run.replay.skip(entry);
+                return ControlFlow::Continue(());
+            };
             let has_way_on = later.first().is_some_and(|next| next.origin.first() <= frame);
             end = match run.take(part) {
                 Ok(ControlFlow::Break(())) => End::Stopped,

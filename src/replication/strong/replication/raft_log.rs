@@ -340,7 +340,7 @@ impl RaftLog {
         if let Err(Unreadable(at)) = outcome {
             tracing::error!(
                 entry = %at,
-                "an entry of the strong databases can't be read; this node needs a leader's copy"
+                "an entry of the Raft log can't be read; this node needs a leader's copy"
             );
             self.is_unreadable = true;
             self.discard_tables();

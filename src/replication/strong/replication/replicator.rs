@@ -70,7 +70,7 @@ impl Replicator {
         }
         if !self.log.is_whole() {
             tracing::error!(
-                "the checkpoint of the strong databases is damaged; this node needs a leader's copy"
+                "the keys in the checkpoint are damaged; this node needs a leader's copy"
             );
             self.log.content = Content::Missing;
             self.log.raft.set_damaged();

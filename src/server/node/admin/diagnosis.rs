@@ -26,14 +26,15 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
     let stuck = divergence(node).or(stuck);
     let clock = node.replica.wall_clock.is_wrong().then(|| {
-        let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
-        (Kind::ClockWrong, format!("{}; {until}", node.replica.wall_clock.error()))
+        let until = "until it is set right, this node avoids leading";
+        let weaker = for_weaker_keys(node, " and refuses writes to the weaker databases");
+        (Kind::ClockWrong, format!("{}; {until}{weaker}", node.replica.wall_clock.error()))
     });
     let disaster = (node.monitoring.stats.cold_starts > 0).then(|| {
         let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
         (Kind::DisasterStart, text.to_owned())
     });
-    let behind = catch_up_problem(node).map(|text| (Kind::CatchingUp, text.to_owned()));
+    let behind = catch_up_problem(node).map(|text| (Kind::CatchingUp, text));
     let leader =
         leader_problem(node, now).filter(|_| stuck.is_none()).map(|text| (Kind::NoLeader, text));
     let all = [
@@ -102,7 +103,34 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
         .chain([zone_problem(node), lease_problem(node)])
+        .chain([uncopied_problem(node)])
         .flatten()
+}
+
+/// Returns `text`, which is about the weaker databases, only if they have keys here.
+pub(super) fn for_weaker_keys(node: &Node, text: &'static str) -> &'static str {
+    if node.has_keys_of_weaker_levels() { text } else { "" }
+}
+
+/// Describes the problem if a standby or a Redis replica follows the cluster, and so lacks the weaker databases.
+fn uncopied_problem(node: &Node) -> Option<(Kind, String)> {
+    if !node.has_keys_of_weaker_levels() {
+        return None;
+    }
+    let is_registered =
+        node.strong.log().has_standby() && !node.tables.metadata.following().is_on();
+    let who = if is_registered || node.strong.feeds.subscriptions.has_standby() {
+        "the standby lacks"
+    } else if node.clients.replicas.has_redis_replica() {
+        "the Redis replicas of this node lack"
+    } else {
+        return None;
+    };
+    let text = format!(
+        "{who} the keys of the weaker databases, quorum and eventual; save them with quorate backup, or move them \
+         to a strong database; see docs/develop/weaker-databases.md#copies"
+    );
+    Some((Kind::KeysNotCopied, text))
 }
 
 fn zone_problem(node: &Node) -> Option<(Kind, String)> {
@@ -251,10 +279,8 @@ fn member_problem(node: &Node) -> Option<(Kind, String)> {
         } else {
             format!("start {down}, or check the network")
         };
-        Some((
-            Kind::NoMajority,
-            format!("{why}; the levels strong and quorum refuse requests here; {advice}"),
-        ))
+        let weaker = for_weaker_keys(node, ", except in the eventual database");
+        Some((Kind::NoMajority, format!("{why}; requests are refused here{weaker}; {advice}")))
     } else {
         let mut text = format!("can't reach {down}; start what is down, or check the network");
         for peer in node.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
@@ -384,7 +410,10 @@ fn leader_problem(node: &Node, now: Now) -> Option<String> {
         }
         Some(id) => format!("this node can't reach the leader {id}; check the network"),
     };
-    Some(format!("the strong databases refuse requests here: {why}"))
+    Some(format!(
+        "requests are refused here{}: {why}",
+        for_weaker_keys(node, ", except in the weaker databases")
+    ))
 }
 
 /// Describes the problem if the leader has been in one turn for long. This node stays ready, so that an operator can
@@ -422,14 +451,15 @@ fn client_of_busy(node: &Node, frame: &Busy) -> Option<String> {
 }
 
 /// Describes the problem if this node is still catching up. A missing majority is reported as a different problem.
-fn catch_up_problem(node: &Node) -> Option<&'static str> {
+fn catch_up_problem(node: &Node) -> Option<String> {
     if !node.clients.accounts.admission.serves() {
         return Some(
-            "this node fetches the users from the other members, and serves no client before; wait",
+            "this node fetches the users from the other members, and serves no client before; wait"
+                .to_owned(),
         );
     }
-    (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum()).then_some(
-        "this node fetches what was written while it was away; KEYS, SCAN, DBSIZE and database 2 may miss \
-         keys here; wait",
-    )
+    (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum()).then(|| {
+        let weaker = for_weaker_keys(node, ", as may reads of the eventual database");
+        format!("this node fetches what was written while it was away; KEYS, SCAN and DBSIZE may miss keys here{weaker}; wait")
+    })
 }

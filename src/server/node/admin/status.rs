@@ -91,7 +91,11 @@ fn copies(node: &Node, now: Now) -> Vec<String> {
     }
     if let Some(archive) = node.monitoring.stats.load.measured.and_then(|all| all.archive) {
         let (name, seconds) = (&node.monitoring.stats.archive_name, archive.lag.0 as f64 / 1e3);
-        lines.push(format!("archive    {name}, {seconds:.1} s behind"));
+        let weaker = super::diagnosis::for_weaker_keys(
+            node,
+            "; a restore with --before lacks the weaker databases",
+        );
+        lines.push(format!("archive    {name}, {seconds:.1} s behind{weaker}"));
     }
     lines
 }

@@ -148,7 +148,7 @@ pub(super) fn select<'a>(
             reply.ok();
         }
         Err(error) => {
-            reply.error_with_hint(error, "databases are 0 to 15, and strong, quorum, eventual");
+            reply.error_with_hint(error, "databases are 0 to 15");
         }
     }
     Ok(())

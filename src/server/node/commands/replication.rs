@@ -45,7 +45,9 @@ use data::{
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
     before they are on disk; start the nodes with --fsync always";
-const HAS_SHARDS: &str = "ERR this cluster has several shards; follow each one on its cluster port";
+const HAS_SHARDS: &str = "ERR this cluster has several shards; follow each one on its cluster port, or save all with quorate backup";
+const SLOTS_ARRIVE: &str = "TRYAGAIN slots are moving to this shard, so a snapshot may lack keys; wait for that, or \
+    use quorate backup";
 const NOT_SERVING: &str = "TRYAGAIN this node is joining or leaving its cluster, or lacks its data";
 const OTHER_LOG: &str = "TRYAGAIN this node belongs to another cluster or shard than that position";
 const INCOMPLETE: &str = "LOADING this node needs a snapshot from the leader; try again later";
@@ -265,10 +267,20 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
         return Err(Fixed(INCOMPLETE));
     } else if tables.metadata.following().standing() == Standing::Copying {
         return Err(Fixed(NO_COPY));
+    } else if handshake.wants_dump(&request)
+        && tables.metadata.sharded().is_some_and(awaits_weaker_keys)
+    {
+        return Err(Fixed(SLOTS_ARRIVE));
     }
     clients.replicas.attach(call.now.mono, call.link, request, strong);
     call.connection().become_replica();
     Ok(())
+}
+
+/// Whether another shard has the weaker databases of some slots of this shard.
+fn awaits_weaker_keys(ShardState { me, holding, .. }: &ShardState) -> bool {
+    let owned = holding.owners.slots_of(*me);
+    owned.among(&holding.levels.owners.slots_of(*me)).len() < owned.len()
 }
 
 /// Returns this node's role on the port that the client is connected to.

@@ -11,7 +11,7 @@ use crate::{
     commands::Call,
     connections::{Ticket, Wait, state::Caller},
     monitoring::{bulletin::Bulletin, overview::Counters},
-    peers::{Service, hangup::Hangup, users::Trust},
+    peers::{Service, hangup::Hangup, users::Trust, weaker_keys},
     ports::{directory::Mode, sentinel::Credentials},
     replicas::Source,
     wire::{Frame, PEER_BYTE},
@@ -523,7 +523,13 @@ impl Node {
 
     /// Passes what was committed in this turn to the Redis replicas.
     pub(crate) fn run_replicas(&mut self, now: Now) {
+        let weaker_keys = self.clients.replicas.open_question().map(|id| {
+            let mut answers = weaker_keys::inquire(&mut self.peers, &self.cluster, id);
+            answers.has_keys |= self.has_keys_of_weaker_levels();
+            answers
+        });
         let mut source = Source {
+            weaker_keys,
             may_serve: self.peers.service == Service::Full,
             strong: &mut self.strong,
             tables: &mut self.tables,

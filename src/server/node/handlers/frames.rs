@@ -336,6 +336,10 @@ impl Node {
             Frame::Memory { .. } => self.on_memory(from, frame),
             Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
+            Frame::AskWeakerKeys { id } => {
+                let has_keys = self.has_keys_of_weaker_levels();
+                self.links.send(link, &Frame::WeakerKeys { id, has_keys });
+            }
             Frame::Kill { id, options } => self.on_kill(now, (from, id), options)?,
             Frame::Pause { id, ms, all } => {
                 let mode = if all { PauseMode::All } else { PauseMode::Write };
@@ -410,6 +414,9 @@ impl Node {
             Frame::Differ { .. } | Frame::Want { .. } => self.on_repair(now, link, from, frame)?,
             Frame::Health { condition, unreached } => self.on_health(from, condition, unreached)?,
             Frame::Clients { id, lines } => self.clients.named.on_answer(from, id, lines),
+            Frame::WeakerKeys { id, has_keys } => {
+                self.peers.get_mut(from).ok_or(Hangup::Unexpected)?.inquiry.on_answer(id, has_keys);
+            }
             Frame::Killed { id, closed } => self.clients.kills.on_answer(from, id, closed),
             Frame::PauseConfirmed { id } => self.clients.client_pause.on_confirmed(from, id),
             Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),

@@ -27,6 +27,7 @@ use net::wire::Frame;
 use raft::DataLoss;
 use replies::{MemberChange, MemberList};
 
+const DEAD_LOSES: &str = ". Writes to the eventual database that only a dead member has are lost";
 const IN_DOUBT: &str =
     "INDOUBT no majority has confirmed the change in time; it may still be made. Ask again";
 
@@ -119,7 +120,8 @@ impl Node {
             Ok(None) if self.membership.unsaved.is_none() || is_late => return Some(Ok(())),
             _ if is_late && request.is_suggested => return Some(Err(IN_DOUBT.to_owned())),
             Err(Objection::Refused(why)) if !request.is_suggested => {
-                return Some(Err(format!("ERR {why}")));
+                let may_lose = why.contains("--dead") && self.replica.store.live(Db::EVENTUAL) > 0;
+                return Some(Err(format!("ERR {why}{}", if may_lose { DEAD_LOSES } else { "" })));
             }
             Err(Objection::Unavailable(why)) if is_late => {
                 return Some(Err(format!("NOREPLICAS {why}")));
@@ -424,7 +426,7 @@ impl Node {
                 )
             }
             Some(Pending::Passes(members)) => {
-                format!("syncing databases 1 and 2 from {}", self.names_of(members))
+                format!("syncing with {}", self.names_of(members))
             }
             None => "choosing the next map".to_owned(),
         };

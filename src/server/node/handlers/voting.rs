@@ -130,7 +130,7 @@ impl Node {
         self.start_strong(now);
         if disaster == Some(DisasterKind::Lossless) {
             reached(Hook::DisasterStartEnded);
-            tracing::info!("the repair is complete: no write to a strong database is lost");
+            tracing::info!("the repair is complete: no committed write is lost");
         } else if disaster == Some(DisasterKind::Lossy) {
             reached(Hook::DisasterStartEnded);
             self.monitoring.stats.cold_starts += 1;

@@ -47,11 +47,12 @@ pub(crate) enum Kind {
     CatchUpBlocked,
     ZoneHasMajority,
     LeaseLapses,
+    KeysNotCopied,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 40] = [
+    pub(crate) const NAMES: [&str; 41] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -92,6 +93,7 @@ impl Kind {
         "catch_up_blocked",
         "zone_has_majority",
         "lease_lapses",
+        "keys_not_copied",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -110,7 +112,9 @@ impl Kind {
             Self::NoLeader => Some("outage"),
             Self::ZoneHasMajority => Some("zones"),
             Self::LeaseLapses => Some("lease"),
-            Self::DatabasesDiffer | Self::DatabaseRefusals => Some("databases"),
+            Self::DatabasesDiffer | Self::DatabaseRefusals | Self::KeysNotCopied => {
+                Some("databases")
+            }
             Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
                 Some("shards")
             }

@@ -36,6 +36,7 @@ pub(crate) mod relays;
 
 mod service;
 pub(crate) mod users;
+pub(crate) mod weaker_keys;
 
 pub(crate) use service::{NO_PEER_MET, Service};
 
@@ -63,6 +64,7 @@ pub(crate) struct Peer {
     pub(crate) callers: Callers,
     pub(crate) users: UsersReports,
     pub(crate) health: HealthReports,
+    pub(crate) inquiry: weaker_keys::Inquiry,
     /// Set by `Busy` frames, and cleared by a ping, which shows that the turn has ended.
     pub(crate) long_turn: Option<long_turn::LongTurn>,
     pub(crate) welcomed_at: WelcomedAt,
@@ -94,6 +96,7 @@ impl Peer {
             callers: Callers::default(),
             users: UsersReports::default(),
             health: HealthReports::default(),
+            inquiry: weaker_keys::Inquiry::default(),
             long_turn: None,
             welcomed_at: WelcomedAt(now.mono),
         }
@@ -132,6 +135,7 @@ impl Peer {
         self.users.received = None;
         self.health.received = None;
         self.health.better_since = None;
+        self.inquiry = weaker_keys::Inquiry::default();
     }
 
     /// Drops the answers for the peer's earlier link, after the peer has dialed a new one or restarted.

@@ -51,8 +51,8 @@ impl ReachLog {
                 let gone = peers.iter().filter(|peer| !peer.votes_in_reach());
                 let gone: Vec<&str> = gone.map(|peer| members.name(peer.id)).collect();
                 tracing::warn!(
-                    "majority lost: {reached} of {} nodes reached, {needed} needed; only the eventual \
-                     database serves requests until {} can be reached again",
+                    "majority lost: {reached} of {} nodes reached, {needed} needed; requests are \
+                     refused until {} can be reached again",
                     count,
                     gone.join(" or ")
                 );
@@ -68,7 +68,7 @@ impl ReachLog {
             if now < *self.differs_since.get_or_insert(now) + delay {
                 return;
             }
-            tracing::warn!("the strong and quorum databases are stuck: {new}");
+            tracing::warn!("the cluster is stuck: {new}");
         }
         self.obstacle = obstacle;
         self.differs_since = None;

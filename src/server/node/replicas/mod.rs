@@ -47,6 +47,10 @@ pub(crate) use source::Source;
 use strong::{CommittedEvent, Engine, LogPosition, StandbyLimits};
 
 const NO_LEADER: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
+const NO_ANSWER: &str =
+    "TRYAGAIN not all members have answered, so a snapshot may lack keys; see quorate status";
+const HAS_WEAKER_KEYS: &str = "ERR an RDB snapshot would lack the keys of the weaker databases, quorum and \
+    eventual; use quorate backup, and for an RDB file then quorate restore --rdb";
 const TOO_LARGE: &str = "ERR the snapshot exceeds client-output-buffer-limit replica; raise that, or send \
     REPLCONF capa eof";
 const TOO_SLOW: &str = "replica closed: it reads too slowly (client-output-buffer-limit replica)";
@@ -68,6 +72,8 @@ pub(crate) struct Replicas {
     attached: Vec<Replica>,
     backlog: Option<Backlog>,
     offsets: OffsetRequests,
+    /// Number of dumps requested so far. Each has the members asked a question.
+    questions: u64,
     /// Whether there are replicas, requests or a backlog, or were any at the last [`Replicas::run`].
     is_on: bool,
     tick_at: Instant,
@@ -115,8 +121,21 @@ impl Replicas {
     ) {
         let handshake = self.handshakes.remove(&link).unwrap_or_default();
         let number = strong.feeds.subscriptions.number();
-        self.attached.push(Replica::new(now, link, (request, handshake), number));
+        let wants_dump = handshake.wants_dump(&request);
+        let mut replica = Replica::new(now, link, (request, handshake), number);
+        self.questions += u64::from(wants_dump);
+        replica.question = wants_dump.then_some(self.questions);
+        self.attached.push(replica);
         self.turn_on(now, strong);
+    }
+
+    /// Returns the number of the latest question to the members, if a dump may still need their answers.
+    pub(crate) fn open_question(&self) -> Option<u64> {
+        let waits = |replica: &Replica| {
+            replica.question.is_some()
+                && matches!(replica.state, State::Announced(_) | State::Inquiring)
+        };
+        self.attached.iter().any(waits).then_some(self.questions)
     }
 
     fn turn_on(&mut self, now: Instant, strong: &mut Engine) {
@@ -180,6 +199,11 @@ impl Replicas {
         }
     }
 
+    /// Whether a Redis replica follows this node.
+    pub(crate) fn has_redis_replica(&self) -> bool {
+        self.attached.iter().any(|replica| replica.offset.is_some())
+    }
+
     pub(crate) const fn backlog(&self) -> Option<&Backlog> {
         self.backlog.as_ref()
     }
@@ -202,6 +226,7 @@ impl Replicas {
         let committed = self.follow_log(source);
         let appended = self.backlog.as_ref().map_or(0, |backlog| backlog.end() - end_before);
         self.close_unserved(now.mono, source);
+        self.admit_dumps(now.mono, source);
         // No entry may be committed between the end of the stream and the snapshot, so this follows at once.
         self.begin_snapshot(now, source);
         if self.tick_at <= now.mono {
@@ -281,6 +306,22 @@ impl Replicas {
                 // The backlog stays valid, so the replica can continue if this node catches up from the log.
                 let warning = "replica closed: this node reaches no leader";
                 replica.close(warning, source.tables, source.table);
+            }
+        }
+    }
+
+    /// Queues the dumps that will have all keys, and refuses the others.
+    fn admit_dumps(&mut self, now: Instant, source: &mut Source<'_>) {
+        let Some(answers) = source.weaker_keys else { return };
+        for replica in self.attached.iter_mut().filter(|it| matches!(it.state, State::Inquiring)) {
+            if replica.question > Some(answers.up_to) {
+                if replica.alive_at + CUT_OFF_MAX < now {
+                    replica.refuse(NO_ANSWER, source.tables, source.table);
+                }
+            } else if answers.has_keys {
+                replica.refuse(HAS_WEAKER_KEYS, source.tables, source.table);
+            } else {
+                replica.state = State::Queued;
             }
         }
     }

@@ -40,6 +40,8 @@ pub(super) enum State {
     /// Waits for the log to record the change of this node's subscriptions with this number. The leader then knows of
     /// the replica, and this node has every write that was acknowledged before the request.
     Announced(u64),
+    /// A dump waits for the members to say whether they have keys that it would lack.
+    Inquiring,
     /// A standby waits for this node to find the entry after its position.
     Searching,
     /// Waits for its turn to get a snapshot.
@@ -59,11 +61,13 @@ pub(crate) struct Replica {
     pub(super) state: State,
     pub(super) request: Request,
     handshake: Handshake,
+    /// For a dump: the number of the first question to the members that was asked after its request.
+    pub(super) question: Option<u64>,
     /// The offset up to which the replica has been given the stream, or a snapshot in its place.
     pub(super) offset: Option<u64>,
     /// The highest offset that the replica has acknowledged.
     pub(crate) acknowledged: u64,
-    /// The last sign of life. While the state is `Announced`, the time of the request.
+    /// The last sign of life. While the state is `Announced` or `Inquiring`, the time of the request.
     pub(super) alive_at: Instant,
     /// The number of bytes that the replica had read at the last check.
     written: u64,
@@ -83,6 +87,7 @@ impl Replica {
             state: State::Announced(number),
             request,
             handshake,
+            question: None,
             offset: None,
             acknowledged: 0,
             alive_at: now,
@@ -120,7 +125,7 @@ impl Replica {
         strong: &mut Engine,
         table: &mut Connections,
     ) {
-        self.state = State::Queued;
+        self.state = if self.question.is_some() { State::Inquiring } else { State::Queued };
         if let Request::Standby(stream) = &self.request
             && let Some(from) = stream.at
             && self.wants_stream()
@@ -273,8 +278,10 @@ impl Replica {
         {
             stream.add_position();
         }
-        let is_waiting =
-            matches!(self.state, State::Announced(_) | State::Queued | State::Searching);
+        let is_waiting = matches!(
+            self.state,
+            State::Announced(_) | State::Inquiring | State::Queued | State::Searching
+        );
         if (is_waiting || self.withheld().is_some()) && self.room(table) > 0 {
             self.say("\n", table);
         }
@@ -345,7 +352,7 @@ impl Replica {
         let has_read = std::mem::replace(&mut self.written, written) != written;
         let heard_at = client.client_info.heard;
         let alive_at = match (&self.state, &self.request) {
-            (State::Announced(_), _) => return false,
+            (State::Announced(_) | State::Inquiring, _) => return false,
             (State::Online, Request::Sync) => now,
             (State::Online, Request::Psync(_) | Request::Standby(_)) => heard_at,
             _ if has_read => now,
@@ -373,7 +380,9 @@ impl Replica {
     /// Returns the state by its name in Redis.
     pub(crate) const fn state_name(&self) -> &'static str {
         match self.state {
-            State::Announced(_) | State::Queued | State::Searching => "wait_bgsave",
+            State::Announced(_) | State::Inquiring | State::Queued | State::Searching => {
+                "wait_bgsave"
+            }
             State::Receiving(_) | State::Loading | State::Finished => "send_bulk",
             State::Online => "online",
         }

@@ -1,6 +1,6 @@
 //! The parts of a node that its replicas are served from.
 
-use crate::{connections::Connections, monitoring::stats::Stats};
+use crate::{connections::Connections, monitoring::stats::Stats, peers::weaker_keys::Answers};
 use base::rng::Rng;
 use data::{command::parameters::Settings, store::strong::Tables};
 use strong::Engine;
@@ -14,4 +14,6 @@ pub(crate) struct Source<'a> {
     pub(crate) stats: &'a mut Stats,
     /// False while the node is leaving or fenced.
     pub(crate) may_serve: bool,
+    /// While a dump waits: whether the members, including this node, have keys that it would lack.
+    pub(crate) weaker_keys: Option<Answers>,
 }

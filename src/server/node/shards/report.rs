@@ -20,7 +20,7 @@ const NO_LEADER: &str = "has no leader that this node reaches, so requests for i
 const LACKS_USERS: &str =
     "gets no slots until all its members have the users of the cluster; start those that are down";
 const FULL: &str = "it has no room; raise its max-memory, or free its disk";
-const INCOMPLETE: &str = "databases 1 and 2 move only while all members of both are up and have their data; \
+const INCOMPLETE: &str = "a move ends only while all members of both are up and have their data; \
     start or remove the missing ones";
 const MISFIT: &str =
     "their logs contradict each other; one of them may have been set back to earlier data";

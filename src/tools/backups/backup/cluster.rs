@@ -87,18 +87,18 @@ pub(super) struct Copied {
 
 impl Copied {
     pub(super) fn describe(&self, from: &Targets) -> String {
-        let but = if self.unasked.is_empty() { "" } else { " but for the eventual database" };
-        let mut text = format!(
-            "complete{but}: all writes that the cluster of {from} had acknowledged at the start"
-        );
+        let mut text = if self.unasked.is_empty() {
+            format!("complete: all writes that the cluster of {from} had acknowledged at the start")
+        } else {
+            format!("all writes that the cluster of {from} had committed at the start")
+        };
         if self.shards > 1 {
             text += &format!("; of {} shards, each slot as of its own moment", self.shards);
         }
         if !self.unasked.is_empty() {
-            let of = if self.shards > 1 { " of their shard" } else { "" };
             let missing = Vec::from_iter(self.unasked.iter().cloned()).join("; ");
             text += &format!(
-                "\nnodes are missing ({missing}), so the eventual database{of} is left out: it is empty at a majority"
+                "\nnodes are missing ({missing}), so anything that only they have is left out"
             );
         }
         text
@@ -352,7 +352,7 @@ impl Nodes {
             reasons.push(format!("{}: {}", self.sources[node].name, escape_controls(why)));
         }
         Err(Failure::Remote(format!(
-            "no backup was written: no node provided a complete snapshot of the strong databases ({})",
+            "no backup was written: no node provided a complete snapshot ({})",
             reasons.join("; ")
         )))
     }
@@ -443,14 +443,18 @@ impl Nodes {
 
     fn too_few(&self, db: Db, needed: usize) -> Failure {
         let (all, reached) = (self.all, self.all.saturating_sub(self.missing.len()));
-        let (level, missing) = (db.name(), self.missing.join("; "));
-        let advice = if db == Db::EVENTUAL && reached >= self.quorum {
-            "; start the missing nodes, or add --db 0,1 to save everything else"
+        let missing = self.missing.join("; ");
+        let (what, needed, advice) = if db == Db::EVENTUAL && reached >= self.quorum {
+            (
+                " of the eventual database",
+                needed,
+                "; start the missing nodes, or add --db 0,1 to save everything else",
+            )
         } else {
-            ""
+            ("", self.quorum, "")
         };
         Failure::Remote(format!(
-            "no backup was written: a complete copy of the {level} database takes {needed} of {all} nodes, \
+            "no backup was written: a complete copy{what} takes {needed} of {all} nodes, \
              reached {reached} ({missing}){advice}"
         ))
     }

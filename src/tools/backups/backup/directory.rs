@@ -68,7 +68,10 @@ pub(super) fn read_directory(
         Entry::Strong(part) => {
             malformed = strong.take(part, &mut |change| visit(Item::Change(change))).err();
         }
-        _ => visit(Item::Entry(entry)),
+        _ => {
+            strong.skip(entry);
+            visit(Item::Entry(entry));
+        }
     };
     let mut progress = Progress::new("reading");
     let mut show = |read: log::Progress| progress.bytes(read.bytes, read.bytes_total);

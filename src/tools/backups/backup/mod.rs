@@ -154,9 +154,10 @@ impl Backup<'_> {
         } else {
             let users = if self.with_users { "" } else { WITHOUT_USERS };
             format!(
-                "{}: {records} records, {tombstones} of them tombstones, {written} bytes; {origin}\n\
+                "{}: {}, {written} bytes; {origin}\n\
                  compressed {} to {} in {}\n{users}",
                 output.name,
+                describe_records(records, tombstones),
                 size(uncompressed),
                 size(written),
                 duration(took)
@@ -298,11 +299,19 @@ fn replay_directory<'a>(
         return Err(Failure::Refused(format!("{shown} has no complete copy of its source yet")));
     } else if read.strong.has_gap() && !read.is_alone() {
         return Err(Failure::Refused(format!(
-            "{shown} has lost a part of the strong databases in a repair; wait until its node has them \
+            "{shown} has lost a part of its keys in a repair; wait until its node has them \
              from its peers, or use --from HOST:PORT"
         )));
     }
     Ok((replayer, read))
+}
+
+/// Returns a number of records, and that of the tombstones among them if there are any.
+pub(crate) fn describe_records(records: u64, tombstones: u64) -> String {
+    match tombstones {
+        0 => format!("{records} records"),
+        _ => format!("{records} records, {tombstones} of them tombstones"),
+    }
 }
 
 /// Describes how complete the backup of one node is, as far as its files show.
@@ -334,12 +343,14 @@ fn completeness(dir: &Path, read: &DirectoryScan) -> String {
         };
     }
     let agreed = match verified.watermark {
+        _ if !strong.has_weaker_keys() => String::new(),
         Some(hlc) if hlc > 0 => format!(
-            "databases 1 and 2 have all that was written more than {} seconds ago",
+            "; the weaker databases have all that was written more than {} seconds ago",
             ago(hlc_ms(hlc))
         ),
         Some(_) | None => {
-            "its files don't show when it was last in sync with the others".to_owned()
+            "; its files don't show when its weaker databases were last in sync with the others"
+                .to_owned()
         }
     };
     let open = match strong.open_entries() {
@@ -349,7 +360,7 @@ fn completeness(dir: &Path, read: &DirectoryScan) -> String {
         ),
     };
     format!(
-        "{}copied one node of {}: {node}{open}; {agreed}. Writes that other nodes have acknowledged without it are \
+        "{}copied one node of {}: {node}{open}{agreed}. Writes that other nodes have acknowledged without it are \
          missing: to copy a whole running cluster, use --from HOST:PORT",
         part.unwrap_or_default(),
         others + 1

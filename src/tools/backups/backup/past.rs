@@ -146,18 +146,18 @@ impl<'a> Past<'a> {
 
     /// Describes what the backup has and what it lacks.
     pub(super) fn describe(&self) -> String {
-        let mut text = format!("the strong databases {}", self.before);
+        let mut text = format!("the keys {}", self.before);
         if *self.before == Before::End {
             text += "; later writes are missing";
         }
-        let all_are_strong = match &self.content {
+        let has_weaker_keys = match &self.content {
             Content::One(recovery) => {
                 let last = describe_last(recovery.recovered.last);
                 let _ = write!(text, "\n{}: {last}", recovery.source.name());
                 text.extend(
                     self.part().map(|part| format!("\nonly a part of the cluster: {part}")),
                 );
-                recovery.recovered.strong.all_are_strong()
+                recovery.recovered.strong.has_weaker_keys()
             }
             Content::Shards(shares) => {
                 for (Share { state, last, is_cut_short, .. }, slots) in shares {
@@ -167,11 +167,12 @@ impl<'a> Past<'a> {
                         text += "; its history ends there, so any later writes to it are missing";
                     }
                 }
-                shares::are_all_strong(shares)
+                shares.iter().any(|(share, _)| share.has_weaker_keys)
             }
         };
-        if !all_are_strong {
-            text += "\ndatabases 1 and 2 are not in the file: only strong databases have a history";
+        if has_weaker_keys {
+            text +=
+                "\nthe weaker databases are not in the file: only strong databases have a history";
         }
         text
     }

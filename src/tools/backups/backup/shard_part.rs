@@ -59,9 +59,8 @@ impl fmt::Display for ShardPart<'_> {
         let ShardState { me, holding, .. } = self.0;
         let (owned, all) = (holding.owners.slots_of(*me).len(), holding.owners.slots());
         write!(f, "shard {me}, which owns {owned} of {all} slots")?;
-        let of_levels = holding.levels.owners.slots_of(*me).len();
-        if of_levels != owned {
-            write!(f, ", and {of_levels} of databases 1 and 2")?;
+        if holding.levels.owners.slots_of(*me).len() != owned {
+            write!(f, ", in the middle of resharding")?;
         }
         if let Some(Release { slots, to }) = &holding.released {
             let (count, to) = (slots.end - slots.start, to.shard);

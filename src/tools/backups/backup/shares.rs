@@ -28,6 +28,7 @@ pub(super) struct Share {
     file: File,
     version: Version,
     all_are_strong: bool,
+    pub(super) has_weaker_keys: bool,
     pub(super) state: ShardState,
     /// The last entry that is included.
     pub(super) last: Stamp,
@@ -54,6 +55,7 @@ impl Share {
             file: writer.finish().map_err(failed)?.0,
             version: strong.version(slots).unwrap_or(Version::NONE),
             all_are_strong: strong.all_are_strong(),
+            has_weaker_keys: strong.has_weaker_keys(),
             state,
             last: strong.stamp(),
             is_cut_short: false,

@@ -142,8 +142,9 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
         line("raft", &describe_raft(strong));
     }
     let (records, tombstones) = (verified.records, verified.tombstones);
-    let counts = format!("{records}, {tombstones} of them tombstones; a key may have several");
-    line("records", &counts);
+    let deleted =
+        if tombstones > 0 { format!(", {tombstones} of them tombstones") } else { String::new() };
+    line("records", &format_args!("{records}{deleted}; a key may have several"));
     line("flushes", &flushes);
     let (promises, drops, copied) = (verified.promises, verified.drops, verified.copied);
     if promises + drops + copied > 0 {
@@ -252,12 +253,13 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
         let level =
             levels.into_iter().find(|db| db.index() == number && !contents.are_all_strong());
         let key_count = level.map_or(key_count, |db| contents.keys(db));
-        if number < Db::COUNT || key_count > 0 {
+        if number == 0 || key_count > 0 {
             lines.push(format!("database {number:<2} {}", keys(key_count)));
         }
     }
     if contents.are_all_strong() {
-        lines.extend(levels.map(|db| format!("{:<11} {}", db.name(), keys(contents.keys(db)))));
+        let used = levels.into_iter().filter(|db| contents.keys(*db) > 0);
+        lines.extend(used.map(|db| format!("{:<11} {}", db.name(), keys(contents.keys(db)))));
     }
     lines.extend((libraries > 0).then(|| format!("libraries   {libraries}")));
     lines.extend((indexes > 0).then(|| format!("indexes     {indexes}")));
@@ -266,6 +268,9 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
         let settings = settings.map(|(name, value)| format!("{name} \"{value}\""));
         lines.push(format!("users       {names}\nsettings    {}", settings.join(", ")));
     }
-    lines.push(format!("tombstones  {}\nresult      intact", count(contents.tombstones)));
+    lines.extend(
+        (contents.tombstones > 0).then(|| format!("tombstones  {}", count(contents.tombstones))),
+    );
+    lines.push("result      intact".to_owned());
     lines.join("\n")
 }

@@ -25,6 +25,8 @@ pub(super) struct Coverage {
     unproven: Option<String>,
     /// Whether the spans are known to reach up to the present.
     pub(super) is_current: bool,
+    /// Whether the files that were read have keys of the weaker databases.
+    pub(super) has_weaker_keys: bool,
 }
 
 impl Coverage {
@@ -121,7 +123,7 @@ impl Coverage {
         loop {
             let since =
                 self.spans.first().map(|span| Point::Position(*span.positions.end())).or(since);
-            let Walked { spans, damage } = walk(source, since, &mut |entry| {
+            let Walked { spans, damage, has_weaker_keys } = walk(source, since, &mut |entry| {
                 let has = |span: &Span| {
                     (*span.positions.start()..*span.positions.end()).contains(&entry.stamp.index)
                 };
@@ -130,6 +132,7 @@ impl Coverage {
                 }
                 ControlFlow::Continue(())
             })?;
+            self.has_weaker_keys |= has_weaker_keys;
             let name = source.name();
             self.damage
                 .extend(damage.iter().map(|what| format!("{name}: {}", escape_controls(what))));

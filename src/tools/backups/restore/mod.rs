@@ -223,9 +223,8 @@ impl Restore<'_> {
             });
             print(format_args!("{report}\n"));
         } else {
-            print(format_args!(
-                "{shown}: {records} records, {tombstones} of them tombstones\n{users}"
-            ));
+            let records = crate::backup::describe_records(records, tombstones);
+            print(format_args!("{shown}: {records}\n{users}"));
             print_next_steps(&shown, backup.contents.are_all_strong() && !has_users);
         }
         strict::check(self.strict, self.skipped(backup))
@@ -507,8 +506,7 @@ fn print_next_steps(directory: &str, needs_numbering: bool) {
     ));
     if needs_numbering {
         print(format_args!(
-            "Give all --strong-databases auto or --strong-databases all, because the numbers 1 and 2 name \
-             strong databases in this backup.\n"
+            "Give all --like-redis or --strong-databases auto, because this backup has 16 strong databases.\n"
         ));
     }
 }

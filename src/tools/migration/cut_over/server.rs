@@ -30,7 +30,7 @@ enum Fence {
 }
 
 enum Kind {
-    Quorate { has_weak_databases: bool, epoch: u64 },
+    Quorate { has_weak_databases: bool, has_weaker_keys: bool, epoch: u64 },
     Redis(Redis),
 }
 
@@ -73,7 +73,11 @@ impl Server {
             let has_weak_databases = info.info_field("strong_databases") != Some("all");
             let shards = status::parse(&remote.call(&["FOLLOW", "STATUS"])?).unwrap_or_default();
             let epoch = shards.first().map_or(0, |shard| shard.epoch);
-            (Kind::Quorate { has_weak_databases, epoch }, is_quorate_fenced(&remote, &shards)?)
+            let has_weaker_keys = has_weaker_keys(&mut remote)?;
+            (
+                Kind::Quorate { has_weak_databases, has_weaker_keys, epoch },
+                is_quorate_fenced(&remote, &shards)?,
+            )
         } else {
             let mut number = |name| {
                 remote.setting(name)?.map(|value| value.parse().unwrap_or(0)).map_err(|why| {
@@ -308,8 +312,8 @@ impl Server {
     /// Returns the ways in which this server could still take a write.
     pub(super) fn warnings(&self) -> Option<String> {
         match (&self.kind, &self.unsaved) {
-            (Kind::Quorate { has_weak_databases: true, .. }, _) => Some(format!(
-                "databases 1 and 2 of {} are not strong, so they were not copied and still take writes",
+            (Kind::Quorate { has_weaker_keys: true, .. }, _) => Some(format!(
+                "the weaker databases of {} have keys, which were not copied, and still take writes",
                 self.address()
             )),
             (_, Some(why)) => Some(format!(
@@ -318,6 +322,17 @@ impl Server {
             _ => None,
         }
     }
+}
+
+/// Whether the weaker databases have keys in any shard, or may have because the user can't count them.
+fn has_weaker_keys(remote: &mut Remote) -> Result<bool, Failure> {
+    let mut has_keys = false;
+    for name in ["quorum", "eventual"] {
+        has_keys |= remote.call(&["SELECT", name])?.error().is_some()
+            || !matches!(remote.call(&["DBSIZE"])?, Value::Integer(0));
+    }
+    remote.call(&["SELECT", "0"])?;
+    Ok(has_keys)
 }
 
 /// Whether all shards refuse writes, and have only their own keys. Fails if the cluster really follows a source.

@@ -24,10 +24,14 @@ impl Selection {
     /// A message, if the database can't be copied and the user has not left it out.
     pub(super) fn destination(&self, db: u64) -> Result<Option<u8>, String> {
         match self.databases.get(&db) {
-            None if !self.is_explicit => Err(format!(
-                "the source uses database {db}, which is no strong database here; list the databases to follow, \
-                 as in --db 0 or --db 0,{db}=3, or for 1 and 2 run the nodes with --strong-databases all"
-            )),
+            None if !self.is_explicit => {
+                let other =
+                    if matches!(db, 1 | 2) { ", or run quorate strong-databases all" } else { "" };
+                Err(format!(
+                    "the source uses database {db}, which is no strong database here; list the databases to follow, \
+                     as in --db 0 or --db 0,{db}=3{other}"
+                ))
+            }
             found => Ok(found.copied()),
         }
     }

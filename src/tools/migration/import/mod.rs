@@ -139,7 +139,7 @@ impl Import<'_> {
         };
         if self.dry_run && self.to.is_some() {
             if let Err(failure) = self.connect(&mut run) {
-                warn(format_args!("{failure}; assuming that its databases 1 and 2 are not strong"));
+                warn(format_args!("{failure}; assuming that it has the default settings"));
             }
             run.loader = None;
         }

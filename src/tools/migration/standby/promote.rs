@@ -271,13 +271,11 @@ impl Promote {
         if accounts.differing_users(&own).contains(DEFAULT_USER) {
             warn(format_args!("the user default has another password-file at {}", self.nodes));
         }
-        if node.call(&["INFO", "strong"])?.info_field("strong_databases") != Some("all") {
-            let mut source = LeaderClient::new(source);
-            let count = source.count_keys(1)? + source.count_keys(2)?;
-            if count > 0 {
-                let (count, source) = (keys(count), &node.address);
-                warn(format_args!("the weaker databases 1 and 2 stay at {source}, with {count}"));
-            }
+        let mut source = LeaderClient::new(source);
+        let count = source.count_keys("quorum")? + source.count_keys("eventual")?;
+        if count > 0 {
+            let (count, source) = (keys(count), &node.address);
+            warn(format_args!("the weaker databases stay at {source}, with {count}"));
         }
         Ok(())
     }

@@ -213,7 +213,8 @@ fn a_checkpoint_may_have_entries_and_a_commit_that_the_segments_lack() {
     directory.expect(Point::Time(40), "ab");
     directory.expect(Point::Time(41), "abc");
     directory.expect(Point::Position(6), "abcd");
-    let walked = Walked { spans: vec![span(2..=7, 11..=60)], damage: Vec::new() };
+    let walked =
+        Walked { spans: vec![span(2..=7, 11..=60)], damage: Vec::new(), has_weaker_keys: false };
     assert_eq!(directory.walk(), (vec![1, 2, 3, 4, 5, 6], walked));
 }
 

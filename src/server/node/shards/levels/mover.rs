@@ -277,7 +277,7 @@ impl Mover {
         if obstacle != Obstacle::Disturbed
             && self.obstacle.replace((shard, obstacle)) != self.obstacle
         {
-            tracing::warn!(%shard, ?obstacle, "keys of databases 1 and 2 can't move to that shard now; see SHARDS");
+            tracing::warn!(%shard, ?obstacle, "the move of slots to that shard can't end now; see SHARDS");
         }
     }
 

@@ -183,7 +183,7 @@ impl LogCopy {
             return Err(named(&self.source, "its log ends earlier than its manifest says"));
         }
         if strong.has_gap() || strong.version(self.home.slots).is_none() {
-            return Err(named(&self.source, "it has no complete snapshot of the strong databases"));
+            return Err(named(&self.source, "it has no complete snapshot"));
         }
         Ok(())
     }

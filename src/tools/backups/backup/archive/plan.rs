@@ -32,6 +32,8 @@ pub(crate) struct Plan<'a> {
     pub(super) archive: &'a Archive,
     before: Option<Point>,
     pub(super) has_users: bool,
+    /// Whether a replay so far has met keys of the weaker databases.
+    has_weaker_keys: bool,
     /// In the order of the shards, and never empty.
     pub(super) parts: Vec<Part<'a>>,
     /// The clusters that the restored one replaces.
@@ -68,12 +70,14 @@ struct Filter<S> {
     accounts: Accounts,
     /// Whether databases 1 and 2 are passed on.
     has_levels: bool,
+    has_weaker_keys: bool,
 }
 
 impl<S: Sink> Sink for Filter<S> {
     fn take(&mut self, item: Item<'_>) -> Result<(), Failure> {
         let Item::Entry(entry) = item else { return self.sink.take(item) };
         self.accounts.take(entry);
+        self.has_weaker_keys |= entry.is_weaker_key();
         if self.has_levels && is_of_levels(entry) { self.sink.take(item) } else { Ok(()) }
     }
 }
@@ -132,6 +136,7 @@ impl<'a> Plan<'a> {
             archive,
             before,
             has_users,
+            has_weaker_keys: false,
             parts,
             replaced,
             misses,
@@ -255,8 +260,14 @@ impl<'a> Plan<'a> {
         new_sink: &mut dyn FnMut() -> Result<S, Failure>,
     ) -> Result<Recovered<S>, Failure> {
         let (part, has_levels) = (&mut self.parts[at], self.before.is_none());
-        let mut new_filter =
-            || Ok(Filter { sink: new_sink()?, accounts: Accounts::default(), has_levels });
+        let mut new_filter = || {
+            Ok(Filter {
+                sink: new_sink()?,
+                accounts: Accounts::default(),
+                has_levels,
+                has_weaker_keys: false,
+            })
+        };
         let (mut filter, strong) = part.cluster.replay(part.until, &mut new_filter)?;
         let is_late =
             matches!(self.before, Some(Point::Time(ms)) if strong.stamp().time_ms >= Some(ms));
@@ -283,6 +294,7 @@ impl<'a> Plan<'a> {
         }
         let accounts =
             has_users.then(|| filter.accounts.of_replay(newest.as_ref().unwrap_or(&strong)));
+        self.has_weaker_keys |= filter.has_weaker_keys || strong.has_weaker_keys();
         self.check_following(&strong)?;
         Ok(Recovered { sink: filter.sink, strong, accounts })
     }
@@ -350,18 +362,21 @@ impl fmt::Display for Plan<'_> {
                 (Some(point), _) if *until == self.before => {
                     writeln!(f, ", the last before {}", points::describe(*point))?
                 }
-                (Some(_), _) => writeln!(
-                    f,
-                    "; its later writes are left out, because it then moved slots that no archive has. Keys of the \
-                     levels quorum and eventual may be missing in those slots"
-                )?,
+                (Some(_), _) => {
+                    let weaker = ". Keys of the weaker databases may be missing in those slots";
+                    let weaker = if self.has_weaker_keys { weaker } else { "" };
+                    writeln!(
+                        f,
+                        "; its later writes are left out, because it then moved slots that no archive has{weaker}"
+                    )?;
+                }
             }
         }
         if self.before.is_some() {
-            writeln!(
-                f,
-                "the levels quorum and eventual have no history and are left out; users are the newest"
-            )?;
+            if self.has_weaker_keys {
+                writeln!(f, "the weaker databases have no history and are left out")?;
+            }
+            writeln!(f, "users are the newest")?;
         }
         Ok(())
     }

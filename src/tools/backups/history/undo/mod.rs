@@ -364,6 +364,14 @@ impl Session<'_> {
     }
 
     fn check_databases(&self, plan: &mut Plan<'_>) -> Result<(), Failure> {
+        if matches!(plan.incident.first().what, What::Flush { kind: Some(FlushKind::All), .. })
+            && self.report.shards.iter().any(|(_, coverage)| coverage.has_weaker_keys)
+        {
+            plan.notes.push(
+                "The weaker databases have no history. To get their keys back, restore a backup."
+                    .to_owned(),
+            );
+        }
         if self.connect()?.run(client::Connection::all_databases_strong)? == Some(true) {
             return Ok(());
         }
@@ -374,11 +382,6 @@ impl Session<'_> {
                 "database {} is not strong; choose another with --into-db",
                 db.number()
             )));
-        }
-        if matches!(plan.incident.first().what, What::Flush { kind: Some(FlushKind::All), .. }) {
-            plan.notes.push(
-                "Databases 1 and 2 have no history. If they had keys, restore a backup.".to_owned(),
-            );
         }
         Ok(())
     }
