@@ -260,7 +260,7 @@ fn backed_up() -> (Nodes, String) {
     assert_eq!(client.ask("SET k0 2.0"), "OK");
     let file = nodes.data.path().join("one.backup").display().to_string();
     let made = run(&["backup", &nodes.directory(0).display().to_string(), &file]);
-    let told = format!("{file}: 297 records, 0 of them tombstones, ");
+    let told = format!("{file}: 297 records, ");
     assert!(made.stdout.starts_with(&told), "{}", made.stdout);
     let left = files(nodes.data.path(), ".quorate-backup");
     assert!(left.is_empty(), "{left:?}");

@@ -118,7 +118,7 @@ fn a_stopped_node_has_each_earlier_state_unless_a_file_is_damaged() {
     assert!(shown.contains(r#""odd\x1b[2J" written"#) && !shown.contains('\x1b'), "{shown}");
     for (name, before) in [("by-time", &time), ("by-position", &position)] {
         let said = run(&["backup", &dir, &path(&nodes, name), "--before", before]).stdout;
-        assert!(said.contains("databases 1 and 2 are not in the file"), "{said}");
+        assert!(said.contains("the keys before"), "{said}");
         assert_eq!(keys_of(&path(&nodes, name)), names("a", 200));
     }
 

@@ -80,3 +80,4 @@ mod unix_socket;
 mod url_databases;
 mod usability;
 mod user_backups;
+mod weaker_databases;

@@ -6,7 +6,7 @@ use node::ClusterOptions;
 
 use super::three::Three;
 
-const FIRST_PORT: usize = 19000;
+pub(crate) const FIRST_PORT: usize = 19000;
 const SLOTS: u32 = 16;
 
 pub(crate) fn turn_on(cluster: &mut Cluster, node: usize, advertise: Option<&str>) {

@@ -408,3 +408,24 @@ fn a_flush_that_meets_the_beginning_of_a_move_is_carried_out() {
         assert_eq!(served, Some(if is_back { 4 } else { 2 }));
     }
 }
+
+#[test]
+fn a_shard_refuses_a_dump_while_another_still_has_the_weaker_databases_of_its_slots() {
+    let mut shards = before_move();
+    let follower = (0..3).find(|node| *node != shards.leader(0)).expect("a follower");
+    shards.0.crash(follower);
+    shards.begin_move();
+    shards.0.advance(Millis(3000));
+    assert!(!shards.has_moved());
+    let mut dump_at = |shard| {
+        let node = shards.leader(shard);
+        super::cluster_port::turn_on(&mut shards.0, node, None);
+        let client = shards.0.connect_to_port(node, super::cluster_port::FIRST_PORT + node);
+        shards.0.send(client, b"SYNC\r\n");
+        shards.0.advance(Millis(200));
+        String::from_utf8_lossy(&shards.0.take_received(client)).into_owned()
+    };
+    let [owner, next_owner] = [dump_at(0), dump_at(1)];
+    assert!(owner.contains("-ERR an RDB snapshot would lack"), "{owner}");
+    assert!(next_owner.starts_with("-TRYAGAIN slots are moving"), "{next_owner}");
+}

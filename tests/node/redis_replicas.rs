@@ -1,6 +1,6 @@
 //! Clients that follow one of three nodes with PSYNC or SYNC. The simulator checks the stream under faults.
 
-use base::time::Millis;
+use base::{protocol::Protocol, time::Millis};
 use data::rdb;
 
 use super::three::{Three, words};
@@ -229,4 +229,102 @@ fn a_replica_is_given_as_much_as_one_turn_commits() {
     let list = three.ask(0, "CLIENT LIST TYPE replica");
     let size = list.split(' ').find_map(|field| field.strip_prefix("obl="));
     assert!(size.and_then(|size| size.parse().ok()) > Some(3_000_000_u64), "{list}");
+}
+
+/// The ways in which programs ask for a dump: the options, and the request.
+const DUMPS: [(&str, &str); 3] = [
+    ("REPLCONF capa eof rdb-only 1", "SYNC"),
+    ("REPLCONF rdb-only 1", "PSYNC ? -1"),
+    ("REPLCONF capa eof", "SYNC"),
+];
+
+/// Returns the first line of the answer to such a request.
+fn answer_to(three: &mut Three, node: usize, (options, request): (&str, &str)) -> String {
+    let client = three.client(node, options, "+OK");
+    let answer = line(&send(three, client, request)).0.to_owned();
+    three.cluster.cut_client(client);
+    answer
+}
+
+fn is_refusal(answer: &str) -> bool {
+    answer.starts_with("-ERR an RDB snapshot would lack") && answer.contains("quorate backup")
+}
+
+#[test]
+fn a_dump_is_refused_while_a_weaker_database_has_keys() {
+    for db in ["quorum", "eventual"] {
+        let mut three = Three::new();
+        assert_eq!(three.ask(0, &format!("SELECT {db}\r\nSET a 1")), "+OK +OK");
+        for dump in DUMPS {
+            assert!(is_refusal(&answer_to(&mut three, 1, dump)), "{dump:?}");
+        }
+        let others =
+            ["REPLCONF listening-port 7", "REPLCONF capa eof rdb-only 1 rdb-filter-only functions"];
+        for options in others {
+            assert!(answer_to(&mut three, 1, (options, "SYNC")).starts_with('$'), "{options}");
+        }
+        assert_eq!(three.ask(0, &format!("SELECT {db}\r\nDEL a")), "+OK :1");
+        for dump in DUMPS {
+            assert!(!answer_to(&mut three, 1, dump).starts_with('-'), "{dump:?}");
+        }
+    }
+}
+
+#[test]
+fn a_dump_is_refused_for_keys_that_only_other_members_have() {
+    for db in ["quorum", "eventual"] {
+        let mut three = Three::new();
+        let [_, asked, writer] = three.nodes;
+        three.cluster.stall(writer, asked);
+        three.cluster.stall(asked, writer);
+        three.cluster.advance(Millis(3000));
+        assert_eq!(three.ask(2, &format!("SELECT {db}\r\nSET a 1")), "+OK +OK");
+        assert!(is_refusal(&answer_to(&mut three, 1, DUMPS[0])), "{db}");
+        assert_eq!(three.ask(1, &format!("SELECT {db}\r\nDBSIZE")), "+OK :0");
+    }
+}
+
+#[test]
+fn a_dump_needs_no_answer_from_a_member_that_is_down_or_older() {
+    let mut three = Three::new();
+    three.cluster.crash(three.nodes[2]);
+    assert!(answer_to(&mut three, 1, DUMPS[0]).starts_with('$'));
+    three.cluster.set_protocol(three.nodes[2], Protocol(21));
+    three.cluster.restart(three.nodes[2]);
+    three.cluster.advance(Millis(3000));
+    for node in [1, 2] {
+        assert!(answer_to(&mut three, node, DUMPS[0]).starts_with('$'));
+    }
+}
+
+#[test]
+fn the_status_says_that_a_replica_lacks_the_weaker_databases() {
+    let mut three = Three::new();
+    let says = |three: &mut Three| three.ask(1, "STATUS").contains("lack the keys of the weaker");
+    let replica = follow(&mut three, 1);
+    assert!(!says(&mut three));
+    assert_eq!(three.ask(0, "SELECT quorum\r\nSET a 1"), "+OK +OK");
+    assert!(says(&mut three));
+    assert_eq!(three.ask(0, "SET b 2"), "+OK");
+    assert_eq!(three.heard(replica.client, 200), "SELECT 0 SET b 2");
+    three.cluster.cut_client(replica.client);
+    three.cluster.advance(Millis(200));
+    assert!(!says(&mut three));
+    assert_eq!(follow(&mut three, 1).keys, ["0:b"]);
+}
+
+#[test]
+fn the_status_of_each_member_says_that_a_standby_lacks_the_weaker_databases() {
+    let mut three = Three::new();
+    let shard = three.ask(1, "REPLCONF GETSHARD");
+    let id = shard.split(' ').find(|word| !word.starts_with('*')).expect("the ID of the log");
+    let standby = three.client(1, "REPLCONF capa eof capa quorate-log", "+OK");
+    let answer = send(&mut three, standby, &format!("PSYNC {id} -1"));
+    assert!(line(&answer).0.starts_with("+FULLRESYNC"), "{shard}");
+    let says = |three: &mut Three| {
+        [0, 1, 2].map(|node| three.ask(node, "STATUS").contains("the standby lacks the keys"))
+    };
+    assert_eq!(says(&mut three), [false; 3]);
+    assert_eq!(three.ask(0, "SELECT eventual\r\nSET a 1"), "+OK +OK");
+    assert_eq!(says(&mut three), [true; 3]);
 }

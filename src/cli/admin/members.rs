@@ -93,7 +93,7 @@ struct LeavingMember {
     id: String,
     /// The member will never come back
     ///
-    /// Writes to the weaker database eventual that only this member has are lost.
+    /// Writes to the weaker database eventual that only it has are lost.
     #[arg(long)]
     dead: bool,
 }

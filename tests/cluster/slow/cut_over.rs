@@ -312,9 +312,10 @@ fn a_standby_takes_over_from_a_follower_of_another_cluster() {
     expect_refusal(&cut_over(new.ports[0], source), 2, &["follows another server itself"]);
     let circle = ["import", &url(new.ports[0]), "--follow", "--replace-all", "--to", &url(source)];
     expect_refusal(&quorate(&circle), 2, &["can't follow itself"]);
+    expect_success(&quorate(&["cli", &source.to_string(), "--level", "quorum", "SET", "a", "1"]));
     let done = cut_over(source, new.ports[0]);
     expect_success(&done);
-    assert!(done.stderr.contains("databases 1 and 2"), "{}", done.stderr);
+    assert!(done.stderr.contains("the weaker databases"), "{}", done.stderr);
     finish(writers, new.ports[0]);
     assert_eq!(refusal(old.ports[leader]).as_deref(), Some("READONLY"));
 }

@@ -96,10 +96,11 @@ def check_rules(place: Path, queries: list[str]) -> None:
     run("promtool", "check", "rules", ALERTS, written(place / "panels.yml", {"groups": [panels]}))
     runbooks = dict(re.findall(r"(?s)alert: Quorate(\w+).*?runbook: docs/(\S+)", ALERTS.read_text()))
     assert set(runbooks) == {name for firing, _ in CASES for name in firing.split()}, "each alert has a case"
-    page = (ROOT / "docs/operate/monitoring.md").read_text()
-    links = re.findall(r"\[Quorate(\w+)\]\((\S+)\)", page)
-    linked = {name: posixpath.normpath(f"operate/{link}") for name, link in links}
-    assert runbooks == linked, "the page links each runbook"
+    linked = {}
+    for page in ("operate/monitoring.md", "develop/weaker-databases.md"):
+        for name, link in re.findall(r"\[Quorate(\w+)\]\((\S+)\)", (ROOT / "docs" / page).read_text()):
+            linked[name] = page + link if link.startswith("#") else posixpath.normpath(f"{page}/../{link}")
+    assert runbooks == linked, "the pages link each runbook"
     tests = {"rule_files": [str(ALERTS)], "evaluation_interval": "5m", "tests": [rule_test(*case) for case in CASES]}
     run("promtool", "test", "rules", written(place / "tests.yml", tests))
 

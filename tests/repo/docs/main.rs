@@ -9,3 +9,4 @@ mod mentions;
 mod names;
 mod pages;
 mod sessions;
+mod weaker;

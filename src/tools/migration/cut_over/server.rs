@@ -73,7 +73,8 @@ impl Server {
             let has_weak_databases = info.info_field("strong_databases") != Some("all");
             let shards = status::parse(&remote.call(&["FOLLOW", "STATUS"])?).unwrap_or_default();
             let epoch = shards.first().map_or(0, |shard| shard.epoch);
-            let has_weaker_keys = has_weaker_keys(&mut remote)?;
+            let has_weaker_keys =
+                count_weaker_keys(&mut remote)?.map_or(has_weak_databases, |count| count > 0);
             (
                 Kind::Quorate { has_weak_databases, has_weaker_keys, epoch },
                 is_quorate_fenced(&remote, &shards)?,
@@ -313,7 +314,7 @@ impl Server {
     pub(super) fn warnings(&self) -> Option<String> {
         match (&self.kind, &self.unsaved) {
             (Kind::Quorate { has_weaker_keys: true, .. }, _) => Some(format!(
-                "the weaker databases of {} have keys, which were not copied, and still take writes",
+                "the weaker databases of {} were not copied, and still take writes",
                 self.address()
             )),
             (_, Some(why)) => Some(format!(
@@ -324,15 +325,18 @@ impl Server {
     }
 }
 
-/// Whether the weaker databases have keys in any shard, or may have because the user can't count them.
-fn has_weaker_keys(remote: &mut Remote) -> Result<bool, Failure> {
-    let mut has_keys = false;
+/// Returns the number of keys in the weaker databases of all shards, or `None` if the node refuses to count them.
+fn count_weaker_keys(remote: &mut Remote) -> Result<Option<i64>, Failure> {
+    let mut total = Some(0);
     for name in ["quorum", "eventual"] {
-        has_keys |= remote.call(&["SELECT", name])?.error().is_some()
-            || !matches!(remote.call(&["DBSIZE"])?, Value::Integer(0));
+        let is_selected = remote.call(&["SELECT", name])?.error().is_none();
+        total = match remote.call(&["DBSIZE"])? {
+            Value::Integer(count) if is_selected => total.map(|total| total + count),
+            _ => None,
+        };
     }
     remote.call(&["SELECT", "0"])?;
-    Ok(has_keys)
+    Ok(total)
 }
 
 /// Whether all shards refuse writes, and have only their own keys. Fails if the cluster really follows a source.
