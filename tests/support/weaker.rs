@@ -8,7 +8,7 @@ const WORDS: [&str; 15] = [
     "database 2 ",
     "databases 1 ",
     " 1 and 2 ",
-    "3 to 15",
+    "and 3 to 15",
     "quorum database",
     "level quorum",
     "levels strong",

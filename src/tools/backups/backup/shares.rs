@@ -130,7 +130,7 @@ pub(super) fn combine(
 }
 
 /// Whether databases 1 and 2 were strong.
-fn are_all_strong(shares: &[(Share, SlotSet)]) -> bool {
+pub(super) fn are_all_strong(shares: &[(Share, SlotSet)]) -> bool {
     shares.iter().any(|(share, _)| share.all_are_strong)
 }
 
