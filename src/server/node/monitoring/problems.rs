@@ -49,11 +49,12 @@ pub(crate) enum Kind {
     LeaseLapses,
     EvictsNothing,
     SettingsDiffer,
+    KeysNotCopied,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 42] = [
+    pub(crate) const NAMES: [&str; 43] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -96,6 +97,7 @@ impl Kind {
         "lease_lapses",
         "evicts_nothing",
         "settings_differ",
+        "keys_not_copied",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -116,7 +118,9 @@ impl Kind {
             Self::LeaseLapses => Some("lease"),
             Self::EvictsNothing => Some("eviction"),
             Self::SettingsDiffer => Some("settings"),
-            Self::DatabasesDiffer | Self::DatabaseRefusals => Some("databases"),
+            Self::DatabasesDiffer | Self::DatabaseRefusals | Self::KeysNotCopied => {
+                Some("databases")
+            }
             Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
                 Some("shards")
             }

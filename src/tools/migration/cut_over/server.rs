@@ -30,7 +30,7 @@ enum Fence {
 }
 
 enum Kind {
-    Quorate { has_weak_databases: bool, epoch: u64 },
+    Quorate { has_weak_databases: bool, has_weaker_keys: bool, epoch: u64 },
     Redis(Redis),
 }
 
@@ -73,7 +73,12 @@ impl Server {
             let has_weak_databases = info.info_field("strong_databases") != Some("all");
             let shards = status::parse(&remote.call(&["FOLLOW", "STATUS"])?).unwrap_or_default();
             let epoch = shards.first().map_or(0, |shard| shard.epoch);
-            (Kind::Quorate { has_weak_databases, epoch }, is_quorate_fenced(&remote, &shards)?)
+            let has_weaker_keys =
+                count_weaker_keys(&mut remote)?.map_or(has_weak_databases, |count| count > 0);
+            (
+                Kind::Quorate { has_weak_databases, has_weaker_keys, epoch },
+                is_quorate_fenced(&remote, &shards)?,
+            )
         } else {
             let mut number = |name| {
                 remote.setting(name)?.map(|value| value.parse().unwrap_or(0)).map_err(|why| {
@@ -308,8 +313,8 @@ impl Server {
     /// Returns the ways in which this server could still take a write.
     pub(super) fn warnings(&self) -> Option<String> {
         match (&self.kind, &self.unsaved) {
-            (Kind::Quorate { has_weak_databases: true, .. }, _) => Some(format!(
-                "databases 1 and 2 of {} are not strong, so they were not copied and still take writes",
+            (Kind::Quorate { has_weaker_keys: true, .. }, _) => Some(format!(
+                "the weaker databases of {} were not copied, and still take writes",
                 self.address()
             )),
             (_, Some(why)) => Some(format!(
@@ -318,6 +323,20 @@ impl Server {
             _ => None,
         }
     }
+}
+
+/// Returns the number of keys in the weaker databases of all shards, or `None` if the node refuses to count them.
+fn count_weaker_keys(remote: &mut Remote) -> Result<Option<i64>, Failure> {
+    let mut total = Some(0);
+    for name in ["quorum", "eventual"] {
+        let is_selected = remote.call(&["SELECT", name])?.error().is_none();
+        total = match remote.call(&["DBSIZE"])? {
+            Value::Integer(count) if is_selected => total.map(|total| total + count),
+            _ => None,
+        };
+    }
+    remote.call(&["SELECT", "0"])?;
+    Ok(total)
 }
 
 /// Whether all shards refuse writes, and have only their own keys. Fails if the cluster really follows a source.
