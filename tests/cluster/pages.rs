@@ -234,9 +234,9 @@ fn the_leader_tells_what_a_follower_lacks_of_the_log() {
     assert_eq!(status(port)["members"][slow]["lag_entries"], 20);
     let info = client.info("replication");
     assert!(info.contains(&format!("name={name},link=up,unacknowledged_bytes={bytes},")), "{info}");
+    wait_until("a lag", || of_peer("lag_seconds") > 1.0);
     let text = quorate(&["status", &port.to_string()]).stdout;
     assert!(text.contains(&format!("20 entries and {bytes} bytes behind")), "{text}");
-    wait_until("a lag", || of_peer("lag_seconds") > 0.1);
     nodes.process(slow).signal("CONT");
     wait_until("no lag", || of_peer("lag_seconds") + of_peer("lag_bytes") == 0.0);
 }

@@ -25,7 +25,7 @@ fn shorten(directory: &Path, frames: usize) {
     fs::write(segments.last().expect("a segment"), rest).expect("it can be written");
 }
 
-/// Removes the machine's record of the log's length, as a power failure does.
+/// Removes the machine's record of the log's length, as a new container does.
 fn forget(directory: &Path) {
     let of = fs::metadata(directory).expect("it is there");
     let page = format!("/dev/shm/quorate-{:x}-{:x}", of.dev(), of.ino());
@@ -57,6 +57,29 @@ fn a_single_node_reports_a_possible_loss() {
     wait_until("word of it", || process.logged().contains("acknowledged writes"));
     wait_until("the losses in its first lines", || process.printed().contains("with losses"));
     nodes.client(0).wait_for("SET more 1", "OK");
+}
+
+#[test]
+fn a_kill_of_all_members_in_containers_is_reported_as_no_loss() {
+    for all in [&[0][..], &[0, 1, 2]] {
+        let mut nodes = Nodes::start_with(all.len() as u16, EVERYSEC);
+        write(&nodes, 0);
+        nodes.kill_all(all);
+        all.iter().for_each(|node| forget(&nodes.directory(*node)));
+        nodes.restart_all(all);
+        nodes.wait_for_value(&format!("k{}", KEYS - 1), &format!("of-{}", KEYS - 1));
+        for &node in all {
+            nodes.client(node).wait_for("SET after 1", "OK");
+            assert!(nodes.client(node).info("strong").contains("cold_starts:1\r\n"));
+            let status = quorate(&["status", &nodes.ports[node].to_string()]).stdout;
+            let process = nodes.process(node);
+            wait_until("its first lines", || process.printed().contains("after an unclean stop"));
+            let said = format!("{}{}{status}", process.printed(), process.logged());
+            for word in ["disaster", "loss", "lost", "missing"] {
+                assert!(!said.contains(word), "{word}: {said}");
+            }
+        }
+    }
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn the_election_after_a_majority_has_returned_is_no_outage() {
         cluster.stall_disk(returns, step < 100);
         cluster.advance(Millis(10));
         let status = String::from_utf8(cluster.ask(client, b"STATUS\n")).expect("text");
-        assert!(!status.contains("refuse requests here"), "{status}");
+        assert!(!status.contains("requests are refused here"), "{status}");
         electing += usize::from(status.contains("reached: 2") && status.contains("none known"));
     }
     assert!(electing > 0 && cluster.leader().is_some());

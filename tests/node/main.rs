@@ -11,6 +11,7 @@ mod checkpoint_pace;
 mod client_kill;
 mod client_pause;
 mod cluster_port;
+mod cluster_problems;
 mod dialogues;
 mod direct;
 mod diverged;

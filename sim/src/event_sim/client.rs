@@ -8,6 +8,7 @@ use super::backup::BackupClient;
 use super::{
     World,
     net::{Call, Caller, EndId, Event, Owner, Segment},
+    refusals::check_listed_problems,
 };
 use crate::{
     case::{Dialect, FaultClass, Op, Step, Then, Torn},
@@ -351,7 +352,11 @@ impl World<'_> {
                 || is_link_too_slow()
         };
         let judged = self.refusals.check(entry, host.incarnation, names_problem);
-        self.note_claim(judged);
+        // Problems travel only when a node measures, which it does here if its disk fills up.
+        let is_measured = self.fault_kinds.iter().any(|it| it.class() == FaultClass::LowDisk);
+        let node = host.node.as_ref().filter(|_| is_measured);
+        let listed = node.map_or(Ok(()), |node| check_listed_problems(entry.node, node, now));
+        self.note_claim(judged.and(listed));
     }
 
     /// Checks the last entry in `step`, a range of the history, if that entry is a WAIT.

@@ -1,6 +1,10 @@
-//! Checks that a node which keeps refusing its clients names a problem in its status.
+//! Checks that a node which keeps refusing its clients names a problem in its status, and that the status lists no
+//! problem of a member that is out of reach.
 
 use std::collections::BTreeMap;
+
+use base::time::Now;
+use node::{Node, cluster_problems};
 
 use crate::{
     history::{Entry, Outcome},
@@ -52,4 +56,14 @@ impl Refusals {
             format!("n{} has refused its clients for 10 s, and names no problem", entry.node);
         Err(Failure::new(Kind::Safety, "status", &detail))
     }
+}
+
+pub(super) fn check_listed_problems(id: usize, node: &Node, now: Now) -> Result<(), Failure> {
+    let (members, listed) = (node.members(), cluster_problems(node, now));
+    let mut away = members.peers().filter(|peer| !node.claims().reaches(*peer));
+    let has_problem = |name| listed.iter().flat_map(|it| &it.nodes).any(|node| node == name);
+    away.find(|peer| has_problem(members.name(*peer))).map_or(Ok(()), |peer| {
+        let detail = format!("n{id} lists a problem of {peer}, which it does not reach");
+        Err(Failure::new(Kind::Safety, "status", &detail))
+    })
 }

@@ -117,7 +117,7 @@ subjects! {
         "health",
         /// A node names a problem if it has refused its clients for ten seconds, has no complete copy, or is open
         /// beside its open source. Refusals don't count in the last stage of the node's removal, or while any link is
-        /// slowed by a quarter of the request timeout or more.
+        /// slowed by a quarter of the request timeout or more. It lists no problem of a member that it does not reach.
         "status",
         /// After the faults, all nodes serve requests again. Database 1 may wait for the only members that have a
         /// horizon, if they stay down and the waiting node reports `catch_up_blocked`.

@@ -39,6 +39,18 @@ fn a_node_that_refuses_for_ten_seconds_must_name_a_problem() {
     assert_eq!((found, oracle_with(&case, None)), (Some("status"), None));
 }
 
+#[test]
+fn a_node_lists_no_problem_of_a_member_that_has_stopped() {
+    let mut case = counting_case(8000, (2000..8000).step_by(250));
+    let fault = |at_ms, kind| Fault { when: When::At(at_ms), for_ms: 3000, kind };
+    case.faults = vec![
+        fault(3000, FaultKind::LowDisk { node: 2, whole_shard: false }),
+        fault(4000, FaultKind::Kill { node: 2 }),
+    ];
+    let found = oracle_with(&case, Some(Mutant::ListsStaleProblems));
+    assert_eq!((found, oracle_with(&case, None)), (Some("status"), None));
+}
+
 /// The stalled batch has a new bound on the follower's versions, so most of its frames wait for that batch.
 #[test]
 fn a_leader_learns_of_a_stalled_disk_that_holds_back_the_frames_of_its_follower() {

@@ -404,6 +404,8 @@ named! {
         IgnoresFormerSource => "ignores_former_source",
         /// The status names no problem.
         HidesProblems => "hides_problems",
+        /// The status lists the last problems of a member that is out of reach.
+        ListsStaleProblems => "lists_stale_problems",
         /// A standby does not raise its versions above those of its source.
         StandbyKeepsVersions => "standby_keeps_versions",
         /// Undo does not mark the keys that it restores as changed for the search indexes.

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::{Remote, replies};
+use client::{
+    Remote,
+    replies::{self, problems::ClusterProblem},
+};
 use tool::{
     Failure,
     output::{escape_controls, print},
@@ -28,6 +31,7 @@ Examples:
 
 The default --timeout is 5 seconds for each node.
 
+The status lists the problems of all nodes, but the exit code is about the node that answers.
 With exit code 0 the node serves. With exit code 1 it did not answer, reaches no majority, or has
 another critical problem, such as a full disk or an incomplete copy.";
 
@@ -51,8 +55,12 @@ impl Status {
         let (nodes, options) = self.login.nodes(&self.nodes)?;
         let mut remote = Remote::connect_any(&nodes, &options, TIMEOUT)?;
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
-        let (text, node) = (fetch_status(&mut remote, request)?, &remote.address);
+        let text = fetch_status(&mut remote, request)?;
         print(format_args!("{}\n", text.trim_end()));
+        if is_of_earlier_release(&text) {
+            print_problems_of_others(&mut remote);
+        }
+        let node = &remote.address;
         let (is_reached, critical) = if self.json {
             let status: replies::Status =
                 serde_json::from_str(&text).map_err(|error| remote.unreadable(error))?;
@@ -65,12 +73,29 @@ impl Status {
         };
         if !is_reached {
             return Err(Failure::Remote(format!(
-                "{node} reaches no majority, so the levels strong and quorum refuse requests there"
+                "{node} reaches no majority, so it refuses requests"
             )));
         } else if !critical.is_empty() {
             let critical = escape_controls(critical);
             return Err(Failure::Remote(format!("{node} refuses requests: {critical}")));
         }
         Ok(())
+    }
+}
+
+/// Whether a reply to STATUS lacks the problems of the other nodes. Earlier releases always print the line `log`, and
+/// later ones when they list a problem.
+fn is_of_earlier_release(text: &str) -> bool {
+    let lines = || text.lines().filter_map(|line| line.split_once(' '));
+    lines().any(|(label, _)| label == "log")
+        && !lines().any(|(_, rest)| ClusterProblem::parse(rest.trim_start()).is_some())
+}
+
+/// Prints the problems that other nodes have reported to this one, if the user may run STATUSJSON.
+fn print_problems_of_others(remote: &mut Remote) {
+    let json = fetch_status(remote, "STATUSJSON").unwrap_or_default();
+    let Ok(status) = serde_json::from_str::<replies::Status>(&json) else { return };
+    for listed in status.all_problems().iter().filter(|it| it.nodes != [status.node.as_str()]) {
+        print(format_args!("problem    {listed}\n"));
     }
 }

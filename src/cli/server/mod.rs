@@ -223,6 +223,7 @@ fn data_line(path: &Path, fsync: Fsync, recovered: &Recovered, alone: bool) -> S
     } else {
         let lost = match (report.lost(), alone) {
             (false, _) => "",
+            _ if report.was_killed => ", after an unclean stop",
             (true, false) => ", with losses; this node recovers them from its peers",
             (true, true) => ", with losses that no other node can replace",
         };

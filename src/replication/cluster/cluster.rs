@@ -40,7 +40,7 @@ pub struct Cluster {
     pub(crate) bootstrap: Bootstrap,
     rollback: RollbackCheck,
     recovery: Recovery,
-    disaster: Disaster,
+    pub(crate) disaster: Disaster,
     pub(crate) logs: Logs,
     /// The members that took part in the last disaster recovery start, and have sent no hello since.
     merged_with: Votes,
@@ -125,6 +125,7 @@ impl Cluster {
             self.bootstrap.on_restored();
         }
         self.rollback = RollbackCheck::new(startup, !self.bootstrap.has_never_voted());
+        self.disaster.was_killed = startup.was_killed;
         let is_member = self.bootstrap.is_logged();
         let why = match startup.loss {
             loss if startup.is_disaster && (is_member || loss == Loss::More) => {
@@ -233,6 +234,7 @@ impl Cluster {
     /// any. [`Cluster::announce_vote`] must follow.
     pub fn start_voting(&mut self) -> Option<DisasterKind> {
         let disaster = self.disaster.kind();
+        self.disaster.was_killed = false;
         self.maybe_choose_identity();
         self.backup_guard.lift();
         self.advance(Event::Checked);

@@ -112,10 +112,12 @@ impl Cluster {
             obstacle
         } else if self.is_restoring() {
             self.not_bootstrapped("merging the restored backups")
+        } else if self.is_recovering() && self.disaster.was_killed {
+            "this node was not shut down cleanly, and compares its data with its peers'".to_owned()
         } else if self.is_recovering() {
             "this node is fetching the writes that it lost from its peers".to_owned()
         } else if matches!(self.status(), Status::Checking { .. }) {
-            "this node is asking its peers whether it has lost writes".to_owned()
+            "this node is checking its log with its peers".to_owned()
         } else if !self.votes() {
             self.not_bootstrapped("waiting until all nodes are connected to each other")
         } else if self.peers.quorums.is_met(self.voting()) {
@@ -178,6 +180,13 @@ impl Cluster {
         let stuck =
             format!("{} of {all} nodes may have lost writes, too many to recover", all - intact);
         let absent = peers.names(|peer| !peer.votes && !peer.is_waiting());
+        if self.disaster.follows_kill(peers, own) && (voters == 0 || !absent.is_empty()) {
+            let state = "this node was not shut down cleanly, and compares its log with those of the others";
+            return Some(match &*absent {
+                "" => format!("{state}; wait"),
+                _ => format!("{state}: waiting for {absent}"),
+            });
+        }
         if !absent.is_empty() {
             return Some(if is_stuck {
                 format!("{stuck}; a disaster recovery start waits for {absent}")

@@ -39,6 +39,8 @@ pub(crate) struct Disaster {
     participation: Option<Participation>,
     /// The attempt that this node coordinates. Only the first member has one.
     round: Option<Round>,
+    /// See [`crate::Startup::was_killed`]. Holds until this node votes.
+    pub(crate) was_killed: bool,
 }
 
 /// How far the members are with merging their damaged Raft logs, which precedes an attempt.
@@ -59,6 +61,8 @@ pub enum DisasterKind {
     Bootstrap,
     /// The members were only damaged, and have found every acknowledged write.
     Lossless,
+    /// This node was only killed, and no member has reported anything worse than an unclean stop.
+    AfterKill,
     Lossy,
 }
 
@@ -163,6 +167,12 @@ impl Disaster {
         self.participation.as_ref().map(|part| part.kind)
     }
 
+    /// Whether this node was only killed, and no member has reported anything worse than an unclean stop. `own` is why
+    /// this node does not vote.
+    pub(crate) fn follows_kill(&self, peers: &Peers, own: Option<NotVoting>) -> bool {
+        self.was_killed && peers.reasons(own).all(|(_, why)| why == NotVoting::UnsyncedTail)
+    }
+
     pub(crate) fn directory_ids(&self) -> &[u8] {
         self.participation.as_ref().map_or(&[], |part| &part.directory_ids)
     }
@@ -186,10 +196,13 @@ impl Disaster {
             && peers
                 .reasons(Some(own))
                 .all(|(_, why)| matches!(why, NotVoting::Damaged | NotVoting::Intact));
+        let follows_kill = self.follows_kill(peers, Some(own));
         if is_restore(peers, Some(own)) {
             tracing::info!("the cluster forms from restored data: merging what all nodes have");
         } else if is_lossless {
             tracing::info!("the members have repaired their logs from each other");
+        } else if follows_kill {
+            tracing::info!("no member was shut down cleanly: continuing from the newest log");
         } else {
             let count = peers.members.len();
             tracing::warn!(
@@ -199,7 +212,11 @@ impl Disaster {
         if let Some(part) = &mut self.participation {
             part.directory_ids = directory_ids;
             part.phase = Phase::Merging;
-            part.kind = if is_lossless { DisasterKind::Lossless } else { DisasterKind::Lossy };
+            part.kind = match (is_lossless, follows_kill) {
+                (true, _) => DisasterKind::Lossless,
+                (false, true) => DisasterKind::AfterKill,
+                (false, false) => DisasterKind::Lossy,
+            };
         }
     }
 

@@ -16,4 +16,6 @@ pub struct Startup {
     pub has_old_data: bool,
     /// Whether the operator has requested a disaster recovery start.
     pub is_disaster: bool,
+    /// Whether `loss` is only a precaution after a kill. That changes what the node reports, and not what it does.
+    pub was_killed: bool,
 }

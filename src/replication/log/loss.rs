@@ -38,8 +38,17 @@ impl Identity {
     /// Returns the extent of this directory's last log from the machine's memory, if the machine has not rebooted
     /// since.
     fn remembered(&self, next: &RunInfo) -> Option<Extent> {
-        let same_boot = !self.run_info.boot.is_empty() && self.run_info.boot == next.boot;
-        next.seen.filter(|seen| seen.directory_id == self.directory_id && same_boot)
+        next.seen.filter(|seen| seen.directory_id == self.directory_id && self.is_same_boot(next))
+    }
+
+    /// Whether nothing but the machine's memory is gone, as in a new container. The system has run on, so it has kept
+    /// the unsynced writes unless it has failed to write them.
+    pub(super) fn lacks_only_memory(&self, next: &RunInfo) -> bool {
+        self.loss == Loss::None && self.is_same_boot(next) && self.remembered(next).is_none()
+    }
+
+    fn is_same_boot(&self, next: &RunInfo) -> bool {
+        !self.run_info.boot.is_empty() && self.run_info.boot == next.boot
     }
 
     /// Returns how much is lost of what the last incarnation, which this identity describes, had acknowledged. The log

@@ -65,6 +65,9 @@ pub struct Report {
     /// How much this start found missing from the end of the last incarnation's log. `--repair` sees only what is in
     /// the files, so it can't find that data.
     pub lacks: Loss,
+    /// Whether the only reason for `loss` is that the last incarnation was killed, and left no record of its log's
+    /// length. The node recovers as after a power failure, but has no sign of a loss to report.
+    pub was_killed: bool,
     /// The directory's incarnations, including the new one.
     pub history: Incarnations,
     /// Whether the last incarnation ended with a clean shutdown.
@@ -233,6 +236,9 @@ pub fn open<D: Disk>(
         loss: identity.loss,
         format: identity.format,
         lacks,
+        was_killed: identity.loss == Loss::Tail
+            && !run_info.disaster
+            && matches!(&found, Found::Mine(last) if last.lacks_only_memory(run_info)),
         history: identity.history,
         clean,
         checkpoint,

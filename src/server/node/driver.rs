@@ -255,6 +255,8 @@ pub struct Found {
     pub loss: Loss,
     /// Whether this start has found that the log may have been longer.
     pub lacks_end: bool,
+    /// See [`log::Report::was_killed`].
+    pub was_killed: bool,
     /// The first damage that this start has found.
     pub damage: Option<String>,
     /// Whether the directory was created from a backup.
@@ -281,6 +283,7 @@ impl Found {
             log_size: report.bytes,
             loss: report.loss,
             lacks_end: report.lacks != Loss::None,
+            was_killed: report.was_killed,
             damage: report.damage(),
             restored: report.restored,
             had_shards: report.format.is_some_and(log::Format::has_shards),

@@ -61,6 +61,7 @@ pub use crate::{
     numbering::StrongDatabases,
     standby::{FeederTask, FeederWork},
 };
+pub use admin::cluster_problems::cluster_problems;
 pub use cluster::discovery;
 pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};
 

@@ -83,6 +83,13 @@ impl Placements {
         self.0.iter().map(|(id, (_, placement))| (*id, placement.priority)).collect()
     }
 
+    /// Whether the voters differ in their priorities, and none has a higher one than this member.
+    pub(crate) fn is_preferred(&self, member: NodeId, configuration: &Configuration) -> bool {
+        let all = || configuration.voters().map(|id| self.get(id).priority);
+        let own = Some(self.get(member).priority);
+        all().max() == own && all().min() != own
+    }
+
     /// Returns a zone without which the voters have no majority, and its number of voters. A member whose zone is
     /// unknown is taken to have one of its own.
     pub(crate) fn vital_zone(&self, configuration: &Configuration) -> Option<(&str, usize)> {

@@ -4,6 +4,7 @@
 //! adds must be optional here, or have a default.
 
 pub mod page;
+pub mod problems;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +20,13 @@ pub struct Status {
     pub leader: Option<String>,
     pub majority: Majority,
     pub can_stop: Option<CanStop>,
+    /// The problems of the reporting node.
     pub problems: Vec<Problem>,
+    /// The problems of all nodes. `None` from an earlier release.
+    pub cluster_problems: Option<Vec<problems::ClusterProblem>>,
+    /// Only read: a node writes the whole of it as [`page::Page::nodes`].
+    #[serde(default, skip_serializing)]
+    pub nodes: Vec<problems::NodeReport>,
     pub members: Vec<MemberHealth>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardList>,
@@ -59,6 +66,9 @@ pub struct MemberHealth {
     pub leads: bool,
     pub slots_led: u32,
     pub lag_entries: Option<u64>,
+    pub zone: Option<String>,
+    /// Whether the members differ in their `leader-priority`, and none has a higher one.
+    pub preferred_leader: bool,
     /// `None` for the reporting node.
     #[serde(flatten)]
     pub peer: Option<PeerLag>,

@@ -152,6 +152,7 @@ pub struct Lag {
 #[derive(Serialize)]
 pub struct Vitals {
     pub version: Option<String>,
+    pub zone: Option<String>,
     pub memory: Option<Memory>,
     pub per_second: u64,
     pub p99_us: Option<u64>,

@@ -387,7 +387,7 @@ fn top_finds_all_nodes_and_shows_which_are_down() {
     // A user who may not run STATUSJSON still sees the nodes, and which of them is down.
     assert_eq!(nodes.client(1).ask("ACL SETUSER monitor on >secret +status +info"), "OK");
     let limited = login(&["--no-auth-warning", "-a", "secret", "--user", "monitor"]);
-    assert!(limited.stdout.contains(&format!("! {gone}: no answer to")), "{}", limited.stdout);
+    assert!(limited.stdout.contains(&format!(": can't reach {gone};")), "{}", limited.stdout);
     assert_eq!((limited.code, limited.stderr.as_str()), (Some(0), ""));
     let outcome = quorate(&["top", "localhost:1", "--once"]);
     assert_eq!(outcome.code, Some(1));

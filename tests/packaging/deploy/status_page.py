@@ -71,12 +71,20 @@ def check_healthy(browser: Browser, nodes: list[Node]) -> None:
 
 
 def check_levels(browser: Browser, node: Node) -> None:
-    """A weaker consistency level is hidden until it is used."""
+    """A weaker consistency level is hidden until it has keys."""
     levels = each("#databases tbody td:first-child", "firstChild.textContent")
     browser.ask("Page.navigate", url=f"http://127.0.0.1:{node.http}/")
     browser.wait(f"{levels}.join() === 'strong'")
-    node.ask("SELECT 1", "EXISTS name")
+    node.ask("SELECT 1", "SET name john")
     browser.wait(f"{levels}.join() === 'strong,quorum'")
+
+
+def check_placement(browser: Browser, nodes: list[Node]) -> None:
+    for node, zone in zip(nodes, "abc", strict=True):
+        node.ask(f"CONFIG SET availability-zone eu-1{zone}")
+    next(node for node in nodes if status(node)["node"] == status(node)["leader"]).ask("CONFIG SET leader-priority 1")
+    browser.wait(f"{each('#members .place')}.filter((text) => text.startsWith('zone eu-1')).length === 3")
+    shows(browser, "#members .member:has(.badge) .place", "preferred leader")
 
 
 def check_focus(browser: Browser) -> None:
@@ -136,6 +144,7 @@ def main(program: str, shots: Path | None) -> None:
     with closing(Browser("chromium")) as browser, cluster(program) as nodes, cluster(program) as added:
         check_levels(browser, nodes[0])
         check_healthy(browser, nodes)
+        check_placement(browser, nodes)
         check_focus(browser)
         look(browser, shots, "healthy")
         check_shards(browser, nodes, added, shots)

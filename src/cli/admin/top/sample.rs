@@ -5,7 +5,7 @@ use std::{io, time::Instant};
 
 use client::{
     Connection, Info, Peer, Value,
-    replies::{MemberHealth, Moves, ShardList, Status},
+    replies::{MemberHealth, Moves, Problem, ShardList, Status, problems::ClusterProblem},
 };
 
 /// The consistency levels.
@@ -13,9 +13,9 @@ pub(super) const LEVELS: [&str; 3] = ["strong", "quorum", "eventual"];
 /// Minimum number of seconds between two samples for a rate to be computed.
 const SECONDS_MIN: f64 = 0.04;
 
-/// The problems that are shown for each node that has them, and those that concern all shards.
-const WARNINGS: [&str; 3] = ["database_refusals", "databases_differ", "no_leader"];
-const SHARD_PROBLEMS: [&str; 4] = ["move_stuck", "shard_behind", "shard_down", "shard_member_down"];
+/// The labels of the lines in STATUS that are always problems, in a release that does not list those of the cluster.
+const EARLIER_LABELS: &str = "busy clock damage databases disk displaced diverged fenced files indexes memory outage \
+    promoted shards stuck warning zones";
 
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
@@ -23,7 +23,7 @@ pub(super) struct Sample {
     pub(super) info: Info,
     /// `None` if the user may not run STATUSJSON.
     status: Option<Status>,
-    /// The reply to STATUS in that case, whose lines about problems are shown as they are.
+    /// The reply to STATUS in that case, which has a line for each problem.
     status_text: String,
     /// `None` if there is only one shard, or the user may not list them.
     shards: Option<ShardList>,
@@ -76,15 +76,13 @@ impl Sample {
         numbered.chain(named).sum()
     }
 
-    /// Whether the node has keys at the level `LEVELS[db]`, or has had requests for it since its start.
+    /// Whether the node has keys at the level `LEVELS[db]`.
     pub(super) fn uses(&self, db: usize) -> bool {
-        let has = |what| {
-            self.info.number(&format!("{what}_{}", LEVELS[db])).is_some_and(|count| count > 0)
-        };
+        let named = self.info.number(&format!("keys_{}", LEVELS[db]));
         // If all databases are strong, the weaker levels have no number.
         let is_numbered = self.info.field("strong_databases") != Some("all");
         let has_keys = self.info.keyspace().contains_key(&(db as u64));
-        has("requests") || has("keys") || (is_numbered && has_keys)
+        named > Some(0) || (is_numbered && has_keys)
     }
 
     /// The name of the leader that the node knows.
@@ -97,9 +95,23 @@ impl Sample {
         self.leader().is_some() && self.leader() == self.name()
     }
 
-    /// The node's warnings: that it has no leader, or that its strong databases differ from those of its peers.
-    pub(super) fn warnings(&self) -> impl Iterator<Item = &str> {
-        self.problems(&WARNINGS).chain(self.lines("outage ")).chain(self.lines("databases "))
+    /// Returns the problems of the cluster as this node lists them.
+    pub(super) fn cluster_problems(&self) -> Vec<ClusterProblem> {
+        let own = |problem| ClusterProblem {
+            problem,
+            nodes: self.name().into_iter().map(str::to_owned).collect(),
+        };
+        if let Some(status) = &self.status {
+            return status.all_problems();
+        }
+        let lines = self.status_text.lines().filter_map(|line| line.split_once(' '));
+        let parse = |(label, rest): (&str, &str)| {
+            let (name, text) = (label.to_owned(), rest.trim().to_owned());
+            let is_problem = EARLIER_LABELS.split(' ').any(|known| known == label);
+            ClusterProblem::parse(&text)
+                .or_else(|| is_problem.then(|| own(Problem { name, critical: false, text })))
+        };
+        lines.filter_map(parse).collect()
     }
 
     /// The id of the node's shard, or `None` if the cluster has only one.
@@ -122,19 +134,16 @@ impl Sample {
         })
     }
 
-    /// The problems that the node reports about other shards or slot moves.
-    pub(super) fn shard_problems(&self) -> impl Iterator<Item = &str> {
-        self.problems(&SHARD_PROBLEMS).chain(self.lines("shards "))
-    }
-
     /// The node's name in the cluster.
     pub(super) fn name(&self) -> Option<&str> {
         self.info.field("node")
     }
 
     /// What keeps the node from voting, if anything.
-    pub(super) fn stuck(&self) -> Option<&str> {
-        self.problems(&["stuck"]).chain(self.lines("stuck ")).next()
+    pub(super) fn stuck(&self) -> Option<String> {
+        let is_own = |it: &ClusterProblem| it.nodes.first().map(String::as_str) == self.name();
+        let own = self.cluster_problems().into_iter().filter(is_own);
+        own.map(|it| it.problem).find(|it| it.name == "stuck").map(|it| it.text)
     }
 
     /// The names of all nodes that this one knows, also those of other shards.
@@ -162,11 +171,6 @@ impl Sample {
     fn health_of(&self, name: &str) -> Option<&MemberHealth> {
         self.status.as_ref()?.members.iter().find(|member| member.name == name)
     }
-
-    fn problems(&self, names: &'static [&str]) -> impl Iterator<Item = &str> {
-        let all = self.status.iter().flat_map(|status| &status.problems);
-        all.filter(|problem| names.contains(&&*problem.name)).map(|problem| &*problem.text)
-    }
 }
 
 #[cfg(test)]
@@ -177,7 +181,11 @@ pub(super) mod tests {
 
     const STATUS: &str = r#"{
         "node": "localhost:9000", "majority": { "reached": true },
-        "problems": [{ "name": "stuck", "text": "something is in the way" }, { "name": "newer", "text": "" }],
+        "problems": [{ "name": "stuck", "text": "something is in the way" }, { "name": "newer", "text": "new" }],
+        "cluster_problems": [
+            { "name": "stuck", "text": "something is in the way", "nodes": ["localhost:9000"] },
+            { "name": "newer", "text": "new", "nodes": ["localhost:9000", "localhost:9001"] }
+        ],
         "members": [
             { "name": "localhost:9000", "up": true, "state": "this node, voting" },
             { "name": "localhost:9001", "up": true, "state": "suspect, voting" },
@@ -224,14 +232,36 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn problems_are_known_with_and_without_the_status_and_from_an_earlier_release() {
+        let full = sample(Instant::now(), 1, 1);
+        let limited =
+            |text: &str| Sample { status: None, status_text: text.into(), ..full.clone() };
+        let mut earlier = full.clone();
+        earlier.status.as_mut().unwrap().cluster_problems = None;
+        let stuck = "stuck at localhost:9000: something is in the way";
+        let shared = "newer at localhost:9000, localhost:9001: new";
+        let lines =
+            format!("copy       at most 1 s old\nstuck      {stuck}\nproblem    {shared}\n");
+        let earlier_lines =
+            "stuck      something is in the way\ndamage     x\nlog        2 entries\n";
+        for (sample, second) in [
+            (full.clone(), shared),
+            (limited(&lines), shared),
+            (earlier, "newer at localhost:9000: new"),
+            (limited(earlier_lines), "damage at localhost:9000: x"),
+        ] {
+            let listed = Vec::from_iter(sample.cluster_problems().iter().map(ToString::to_string));
+            assert_eq!(listed, [stuck, second]);
+            assert_eq!(sample.stuck().as_deref(), Some("something is in the way"));
+        }
+    }
+
+    #[test]
     fn peers_are_known_with_and_without_the_status() {
         let names = ["localhost:9000", "localhost:9001", "localhost:9002"];
         let full = sample(Instant::now(), 1, 1);
-        assert_eq!((full.name(), full.stuck()), (Some(names[0]), Some("something is in the way")));
-        let status_text = "stuck      something is in the way\noutage     no leader\n".to_owned();
-        let limited = Sample { status: None, status_text, ..full.clone() };
-        assert_eq!(limited.stuck(), full.stuck());
-        assert!(limited.warnings().eq(["no leader"]));
+        assert_eq!(full.name(), Some(names[0]));
+        let limited = Sample { status: None, ..full.clone() };
         for (sample, suspects) in [(full, [false, true, true]), (limited, [false, false, true])] {
             assert!(sample.nodes().eq(names));
             assert_eq!(names.map(|name| sample.suspects(name)), suspects);

@@ -1,5 +1,6 @@
 //! The table of all nodes, and what is wrong with them, as text and as JSON.
 
+use client::replies::problems::{ClusterProblem, merge};
 use serde_json::{Value as Json, json};
 use tool::{output::size, table};
 
@@ -139,7 +140,7 @@ pub(super) fn text(all: &[NodeView<'_>], width: usize) -> String {
 }
 
 /// Whether a column applies to this cluster. That of the shard needs several shards, and those of a weaker consistency
-/// level need a node that uses it.
+/// level need a node with keys there.
 fn is_relevant(all: &[NodeView<'_>], column: usize) -> bool {
     if column == SHARD {
         return all.iter().any(|view| view.shard().is_some());
@@ -203,34 +204,22 @@ fn moves(all: &[NodeView<'_>]) -> Option<String> {
     all.iter().find_map(|view| view.sample()?.moves())
 }
 
+/// Merges the lists of all nodes, which differ if the cluster is split. A node that answers speaks for itself.
+fn cluster_problems(all: &[NodeView<'_>]) -> Vec<ClusterProblem> {
+    let samples = || all.iter().filter_map(NodeView::sample);
+    let lists = Vec::from_iter(samples().map(|sample| (sample.name(), sample.cluster_problems())));
+    let answers = |node: &str| lists.iter().any(|(name, _)| *name == Some(node));
+    let reports = lists.iter().flat_map(|(reporter, list)| {
+        let each = list.iter().flat_map(|it| it.nodes.iter().map(|node| (&**node, &it.problem)));
+        each.filter(|(node, _)| *reporter == Some(*node) || !answers(node))
+    });
+    merge(reports.map(|(node, problem)| (node, problem.clone())))
+}
+
+/// Returns a line for each node that does not answer this tool, and for each problem of the cluster.
 fn problems(all: &[NodeView<'_>]) -> Vec<String> {
-    let mut problems = Vec::new();
-    for view in all {
-        let mut add = |problem: &dyn std::fmt::Display| {
-            problems.push(format!("{}: {problem}", view.name));
-        };
-        if let Err(error) = view.now {
-            add(&error);
-        }
-        let suspected = PeerReports::of(all, view.name).suspected;
-        if suspected > 0 {
-            add(&format_args!("no answer to {suspected} of the other nodes"));
-        }
-        if let Some(stuck) = view.sample().and_then(Sample::stuck) {
-            add(&stuck);
-        }
-        view.sample().into_iter().flat_map(Sample::warnings).for_each(|warning| add(&warning));
-        if view.sample().is_some_and(|sample| sample.info.number("majority_reached") == Some(0)) {
-            add(&"it reaches no majority");
-        }
-        // Most nodes report the same shard problems, so each is listed only for the first node.
-        for reported in view.sample().into_iter().flat_map(Sample::shard_problems) {
-            if !problems.iter().any(|known| known.ends_with(reported)) {
-                problems.push(format!("{}: {reported}", view.name));
-            }
-        }
-    }
-    problems
+    let silent = all.iter().filter_map(|view| Some(format!("{}: {}", view.name, view.now.err()?)));
+    silent.chain(cluster_problems(all).iter().map(ToString::to_string)).collect()
 }
 
 fn whole(number: Option<f64>) -> String {
@@ -287,7 +276,12 @@ pub(super) fn json(all: &[NodeView<'_>]) -> Json {
             "stuck": sample.stuck(),
         })
     };
-    json!({ "nodes": all.iter().map(node).collect::<Vec<Json>>(), "moves": moves(all), "problems": problems(all) })
+    json!({
+        "nodes": all.iter().map(node).collect::<Vec<Json>>(),
+        "moves": moves(all),
+        "problems": problems(all),
+        "cluster_problems": cluster_problems(all),
+    })
 }
 
 #[cfg(test)]
@@ -311,13 +305,13 @@ mod tests {
             let text = text(all, usize::MAX - 1);
             let row = text.lines().find(|line| line.starts_with("localhost:9000"));
             let row: Vec<&str> = row.expect("a row").split_whitespace().collect();
-            let expected = "localhost:9000 leader 200 0 0 0.40/2.50 - 1.50 200 - 3 50.0 MiB 10";
+            let expected = "localhost:9000 leader 200 0 0.40/2.50 - 1.50 200 - 3 50.0 MiB 10";
             assert_eq!(row.join(" "), expected, "{text}");
             for line in [
                 "localhost:9001 no answer\n",
                 "! localhost:9001: refused\n",
-                "! localhost:9001: no answer to 1 of the other nodes\n",
-                "! localhost:9000: something is in the way\n",
+                "! newer at localhost:9000, localhost:9001: new\n",
+                "! stuck at localhost:9000: something is in the way\n",
             ] {
                 assert!(text.contains(line), "no {line:?} in:\n{text}");
             }
@@ -334,12 +328,12 @@ mod tests {
                 assert!(widest <= width.max(52), "{widest} of {width}:\n{text}");
                 text.lines().next().unwrap_or_default().split_whitespace().count()
             };
-            assert_eq!([0, 52, 80, 200].map(titles), [5, 5, 9, 15], "two titles have two words");
+            assert_eq!([0, 52, 80, 200].map(titles), [4, 5, 10, 14], "two titles have two words");
         });
     }
 
     #[test]
-    fn the_weaker_levels_are_shown_only_if_a_node_uses_them() {
+    fn the_weaker_levels_are_shown_only_if_they_have_keys() {
         let with = |info: &str| {
             let mut sample = sample(Instant::now(), 0, 1);
             sample.info = client::Info::parse(info);
@@ -347,7 +341,8 @@ mod tests {
         };
         for (info, expected) in [
             ("requests_quorum:0\nrequests_eventual:0\ndb0:keys=7\ndb3:keys=1", "strong strong"),
-            ("requests_quorum:1", "strong quorum strong quorum"),
+            ("requests_quorum:1", "strong strong"),
+            ("keys_quorum:1", "strong quorum strong quorum"),
             ("strong_databases:default\ndb2:keys=1", "strong eventual strong"),
             ("strong_databases:all\ndb1:keys=1\ndb2:keys=1\nkeys_quorum:0", "strong strong"),
             ("strong_databases:all\nkeys_eventual:1", "strong eventual strong"),

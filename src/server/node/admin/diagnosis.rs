@@ -14,6 +14,7 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
+    record::Db,
     time::{Millis, Now},
 };
 
@@ -26,14 +27,15 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
     let stuck = divergence(node).or(stuck);
     let clock = node.replica.wall_clock.is_wrong().then(|| {
-        let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
-        (Kind::ClockWrong, format!("{}; {until}", node.replica.wall_clock.error()))
+        let until = "until it is set right, this node avoids leading";
+        let weak = if_weak_keys(node, " and refuses writes to databases 1 and 2");
+        (Kind::ClockWrong, format!("{}; {until}{weak}", node.replica.wall_clock.error()))
     });
-    let disaster = (node.monitoring.stats.cold_starts > 0).then(|| {
+    let disaster = node.monitoring.stats.has_lossy_start.then(|| {
         let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
         (Kind::DisasterStart, text.to_owned())
     });
-    let behind = catch_up_problem(node).map(|text| (Kind::CatchingUp, text.to_owned()));
+    let behind = catch_up_problem(node).map(|text| (Kind::CatchingUp, text));
     let leader =
         leader_problem(node, now).filter(|_| stuck.is_none()).map(|text| (Kind::NoLeader, text));
     let all = [
@@ -251,10 +253,8 @@ fn member_problem(node: &Node) -> Option<(Kind, String)> {
         } else {
             format!("start {down}, or check the network")
         };
-        Some((
-            Kind::NoMajority,
-            format!("{why}; the levels strong and quorum refuse requests here; {advice}"),
-        ))
+        let weak = if_weak_keys(node, ", except in database 2");
+        Some((Kind::NoMajority, format!("{why}; requests are refused here{weak}; {advice}")))
     } else {
         let mut text = format!("can't reach {down}; start what is down, or check the network");
         for peer in node.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
@@ -269,7 +269,7 @@ fn member_problem(node: &Node) -> Option<(Kind, String)> {
 }
 
 /// Returns a warning if voters are down, and the others are only just a majority.
-pub(super) fn outage_warning(node: &Node) -> Option<&'static str> {
+fn outage_warning(node: &Node) -> Option<&'static str> {
     let (reached, _, needed) = node.peers.tally(node.cluster.votes());
     let voters = node.peers.quorums.voters();
     let misses_voter =
@@ -368,7 +368,7 @@ fn leader_problem(node: &Node, now: Now) -> Option<String> {
     let needs_all = node.raft().promise().data_loss.awaits_election() && !down.is_empty();
     let why = match leader {
         None if needs_all => format!(
-            "the election after a disaster recovery start needs all members; start {down}, or go on without \
+            "the first election after their recovery needs all members; start {down}, or go on without \
              what is lost for good: quorate members rescue --dead ID"
         ),
         None => "this node hears no leader; check the network between the members".to_owned(),
@@ -384,7 +384,8 @@ fn leader_problem(node: &Node, now: Now) -> Option<String> {
         }
         Some(id) => format!("this node can't reach the leader {id}; check the network"),
     };
-    Some(format!("the strong databases refuse requests here: {why}"))
+    let weak = if_weak_keys(node, ", except in databases 1 and 2");
+    Some(format!("requests are refused here{weak}: {why}"))
 }
 
 /// Describes the problem if the leader has been in one turn for long. This node stays ready, so that an operator can
@@ -422,14 +423,22 @@ fn client_of_busy(node: &Node, frame: &Busy) -> Option<String> {
 }
 
 /// Describes the problem if this node is still catching up. A missing majority is reported as a different problem.
-fn catch_up_problem(node: &Node) -> Option<&'static str> {
+fn catch_up_problem(node: &Node) -> Option<String> {
     if !node.clients.accounts.admission.serves() {
-        return Some(
-            "this node fetches the users from the other members, and serves no client before; wait",
-        );
+        let text =
+            "this node fetches the users from the other members, and serves no client before; wait";
+        return Some(text.to_owned());
     }
-    (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum()).then_some(
-        "this node fetches what was written while it was away; KEYS, SCAN, DBSIZE and database 2 may miss \
-         keys here; wait",
-    )
+    let is_behind =
+        node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum();
+    is_behind.then(|| {
+        let weak = if_weak_keys(node, "; KEYS, SCAN, DBSIZE and database 2 may miss keys here");
+        format!("this node fetches what was written while it was away{weak}; wait")
+    })
+}
+
+/// Returns the words about databases 1 and 2 only if those have keys at this node.
+fn if_weak_keys(node: &Node, words: &'static str) -> &'static str {
+    let has_keys = Db::ALL.into_iter().skip(1).any(|db| node.databases().visible(db) > 0);
+    if has_keys { words } else { "" }
 }

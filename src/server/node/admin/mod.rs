@@ -1,6 +1,7 @@
 //! Reports for operators: INFO, STATUS, metrics, HTTP pages, and the diagnosis of problems. They only read the node.
 
 mod can_stop;
+pub(crate) mod cluster_problems;
 pub(crate) mod diagnosis;
 mod horizon;
 mod indexes;

@@ -45,6 +45,6 @@ fn member(
         name,
         is_up,
         run: details.map(|it| Run { started_ms: it.started_ms, version: it.version.clone() }),
-        problems: vitals.map(|it| it.problems.iter().map(|problem| problem.name.clone()).collect()),
+        problems: vitals.map(|it| it.own_problems().map(|problem| problem.name.clone()).collect()),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use replies::page;
+use replies::{page, problems::is_about_others};
 
 use super::{diagnosis::problems, shards::shard_report};
 use crate::{
@@ -15,31 +15,38 @@ use crate::{
         histogram::Histogram,
         lag::Behind,
         overview::EVERY,
-        problems::{Kind, Problem},
+        problems::Problem,
     },
 };
 use base::{members::MemberAddress, protocol::Protocol, time::Now};
 
-/// The problems that are about other nodes, and that every node therefore finds by itself.
-const ABOUT_OTHERS: [Kind; 7] = [
-    Kind::MemberDown,
-    Kind::MemberStalled,
-    Kind::ShardDown,
-    Kind::ShardMemberDown,
-    Kind::ShardBehind,
-    Kind::MoveStuck,
-    Kind::ZoneHasMajority,
-];
-
-/// Returns the bulletin of this node, given its rate and latencies since the previous one.
-pub(crate) fn own_bulletin(node: &Node, now: Now, load: (u64, Histogram)) -> Bulletin {
+/// Returns the problems that this node reports to the others. If they are too many, those about itself are preferred,
+/// and among them the critical ones.
+fn reported_problems(node: &Node, now: Now) -> Vec<ReportedProblem> {
     let reported = |Problem { kind, mut text }: Problem| {
         while text.len() > TEXT_SIZE_MAX {
             text.pop();
         }
         ReportedProblem { name: kind.name().to_owned(), is_critical: kind.is_critical(), text }
     };
-    let own = problems(node, now).into_iter().filter(|one| !ABOUT_OTHERS.contains(&one.kind));
+    let mut all = problems(node, now);
+    all.sort_by_key(|problem| (is_about_others(problem.kind.name()), !problem.kind.is_critical()));
+    all.into_iter().take(PROBLEMS_MAX).map(reported).collect()
+}
+
+/// Returns this node's last bulletin with its current problems and no latencies, if a problem has begun or ended since.
+pub(crate) fn amended_bulletin(node: &Node, now: Now) -> Option<Bulletin> {
+    let last = node.monitoring.stats.overview.vitals(node.members.address(node.members.me()))?;
+    let problems = reported_problems(node, now);
+    let is_same = problems.iter().map(|it| &it.name).eq(last.problems.iter().map(|it| &it.name));
+    (!is_same).then(|| Bulletin {
+        latencies: Histogram::default(),
+        nodes: vec![Vitals { problems, ..last.clone() }],
+    })
+}
+
+/// Returns the bulletin of this node, given its rate and latencies since the previous one.
+pub(crate) fn own_bulletin(node: &Node, now: Now, load: (u64, Histogram)) -> Bulletin {
     let (address, access) = (node.members.address(node.members.me()), node.setup.access);
     let (per_second, latencies) = load;
     let vitals = Vitals {
@@ -50,7 +57,7 @@ pub(crate) fn own_bulletin(node: &Node, now: Now, load: (u64, Histogram)) -> Bul
         per_second,
         p99_us: latencies.percentile(99),
         clients: node.clients.census(&node.strong).open as u64,
-        problems: own.take(PROBLEMS_MAX).map(reported).collect(),
+        problems: reported_problems(node, now),
     };
     Bulletin { latencies, nodes: vec![vitals] }
 }
@@ -123,14 +130,10 @@ pub(super) fn all_nodes(node: &Node, now: Now, is_open: bool) -> Vec<page::Node>
 }
 
 fn shown(vitals: &Vitals) -> page::Vitals {
-    let problems = vitals.problems.iter().map(|problem| replies::Problem {
-        name: problem.name.clone(),
-        critical: problem.is_critical,
-        text: problem.text.clone(),
-    });
     let details = vitals.details.as_ref();
     page::Vitals {
         version: details.map(|details| details.version.clone()),
+        zone: details.and_then(|details| Some(details.zone.as_ref()?.name.clone())),
         memory: details.map(|details| page::Memory {
             data_bytes: details.data_bytes,
             limit_bytes: details.limit_bytes,
@@ -139,7 +142,7 @@ fn shown(vitals: &Vitals) -> page::Vitals {
         per_second: vitals.per_second,
         p99_us: vitals.p99_us,
         clients: vitals.clients,
-        problems: problems.collect(),
+        problems: vitals.own_problems().map(Into::into).collect(),
     }
 }
 

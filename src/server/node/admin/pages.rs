@@ -6,6 +6,7 @@ use replies::{CanStop, Majority, MemberHealth, PeerLag, Status, page};
 
 use super::{
     can_stop::objection_to_stop,
+    cluster_problems::with_own,
     diagnosis::{problems, unready},
     keyspace::numbered,
     leader::{leader, slots_led, slots_vacant},
@@ -116,18 +117,15 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
 
 fn status(node: &Node, now: Now, problems: &[Problem]) -> Status {
     let (voters, _, needed) = node.peers.tally(node.cluster.votes());
-    let problems = problems.iter().map(|problem| replies::Problem {
-        name: problem.kind.name().to_owned(),
-        critical: problem.kind.is_critical(),
-        text: problem.text.clone(),
-    });
     let reason = objection_to_stop(node);
     Status {
         node: node.members.name(node.members.me()).to_owned(),
         leader: leader(node).map(|id| node.members.name(id).to_owned()),
         majority: Majority { reached: voters >= needed, voters, needed },
         can_stop: Some(CanStop { safe: reason.is_none(), reason }),
-        problems: problems.collect(),
+        problems: problems.iter().map(Into::into).collect(),
+        cluster_problems: Some(with_own(node, now, problems)),
+        nodes: Vec::new(),
         members: members(node, now),
         shards: shard_report(node, now).map(|report| report.list()),
     }
@@ -171,6 +169,9 @@ fn slow_groups(entries: impl Iterator<Item = page::SlowRequest>) -> Vec<page::Sl
 }
 
 fn members(node: &Node, now: Now) -> Vec<MemberHealth> {
+    let placements = &node.directory.placements;
+    let zone = |id| placements.get(id).zone.name().map(str::to_owned);
+    let is_preferred = |id| placements.is_preferred(id, node.members.configuration());
     let peers = node.peers.iter().enumerate().map(|(at, peer)| {
         let (stream, lag) = (peer.stream(&node.replica), node.monitoring.stats.lags.get(at));
         let behind = Behind::of(stream, &node.strong);
@@ -181,6 +182,8 @@ fn members(node: &Node, now: Now) -> Vec<MemberHealth> {
             leads: node.strong.raft().leader() == Some(peer.id),
             slots_led: slots_led(node, peer.id),
             lag_entries: behind.entries,
+            zone: zone(peer.id),
+            preferred_leader: is_preferred(peer.id),
             peer: Some(PeerLag {
                 catching_up: behind.is_catching_up(peer.links.is_live()),
                 lag_bytes: behind.bytes,
@@ -197,6 +200,8 @@ fn members(node: &Node, now: Now) -> Vec<MemberHealth> {
         leads: node.strong.raft().leads().is_some(),
         slots_led: slots_led(node, me),
         lag_entries: Some(node.strong.log().unapplied()),
+        zone: zone(me),
+        preferred_leader: is_preferred(me),
         peer: None,
     };
     members.insert(node.members.ids().filter(|id| *id < me).count(), own);

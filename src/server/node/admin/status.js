@@ -82,21 +82,10 @@ const words = (name) => name.replaceAll("_", " ");
 const notice = (tone, title, where, lines) => element("div",
   [element("b", title), " ", small(where), lines.map((line) => element("p", line))], { class: tone });
 
-/** The problems that this node sees and those that the others report, one notice for each kind, the critical first. */
 function problemNotices(status) {
-  const others = status.nodes.filter(({ name }) => name !== status.node);
-  const all = [
-    ...status.problems.map((problem) => ({ ...problem, node: status.node })),
-    ...others.flatMap(({ name, report }) => (report?.problems ?? []).map((problem) => ({ ...problem, node: name }))),
-  ].sort((a, b) => b.critical - a.critical);
-  const distinct = (list, key) => [...new Set(list.map((item) => item[key]))];
-  return distinct(all, "name").map((name) => {
-    const equal = all.filter((problem) => problem.name === name);
-    const nodes = distinct(equal, "node");
-    // The texts of several nodes differ in their figures, but not in their remedy.
-    const texts = distinct(equal.filter(({ node }) => node === nodes[0]), "text");
+  return status.cluster_problems.map(({ name, critical, text, nodes }) => {
     const where = ["reported by ", listed(nodes.map((node) => link(status, node)))];
-    return notice(equal[0].critical ? "critical" : "warning", words(name), where, texts);
+    return notice(critical ? "critical" : "warning", words(name), where, [text]);
   });
 }
 
@@ -106,10 +95,10 @@ function showProblems(status) {
   if (!notices.length) notices.push(notice("good", "healthy", "no node reports a problem", []));
   if (status.following != null && status.standing !== "fenced") {
     const end = status.following.startsWith("quorate://") ? "quorate promote" : "quorate import --cut-over";
-    const text = `${status.following}; other writes are refused until ${end}`;
+    const text = `${status.following}; read-only until ${end}`;
     const ageMs = status.following_age_ms;
     const age = ageMs == null ? "of unknown age" : `at most ${(ageMs / 1000).toFixed(1)} s old`;
-    notices.push(notice("warning", "following", "", [text, `the copy is ${age}`]));
+    notices.push(notice("unknown", "following", "", [text, `the copy is ${age}`]));
   }
   fill("problems", notices);
 }
@@ -173,6 +162,8 @@ function memberRow(status, member) {
   const node = status.nodes.find(({ name }) => name === member.name);
   const report = member.up === false ? null : node?.report;
   const [tone, word] = health(member, report);
+  const zone = member.zone ?? node?.report?.zone;
+  const place = joined([zone && `zone ${zone}`, member.preferred_leader && "preferred leader"]);
   const name = element("span", [
     link(status, member.name),
     member.leads && [" ", element("span", "leader", { class: "badge" })],
@@ -185,7 +176,7 @@ function memberRow(status, member) {
     lagCell(member, node?.lag), memoryCell(report?.memory), report?.version ?? NONE,
     count(report?.per_second), took(report?.p99_us), count(report?.clients),
   ];
-  return row([element("div", [name, " ", state], { class: "member" }), ...cells], tone);
+  return row([element("div", [name, " ", state, place && small(place, { class: "place" })], { class: "member" }), ...cells], tone);
 }
 
 function shardRows(status, { id, state, slots, keys, bytes: size, members }) {
@@ -327,7 +318,7 @@ function showNode(status) {
 
 function showLevels(status, before) {
   const seconds = before ? (status.uptime_ms - before.uptime_ms) / 1000 : 0;
-  const used = status.databases.filter(({ level, keys, requests }) => level === "strong" || keys || requests);
+  const used = status.databases.filter(({ level, keys }) => level === "strong" || keys);
   const rows = used.map(({ number, level, keys, keyspace, requests, latency_us }) => row([
     [level, small(keyspace.map((db) => `db${db.number}:\u00a0${count(db.keys)}`).join(", "))],
     count(keys),

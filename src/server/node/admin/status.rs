@@ -3,11 +3,13 @@
 use std::fmt::Write as _;
 
 use super::{
-    diagnosis::{outage_warning, problems},
-    leader::leader,
-    shards::shard_report,
+    cluster_problems::with_own, diagnosis::problems, leader::leader, shards::shard_report,
 };
-use crate::{Node, monitoring::lag::Behind, peers::Peer};
+use crate::{
+    Node,
+    monitoring::{lag::Behind, problems::Problem},
+    peers::Peer,
+};
 
 use base::{
     record::NodeId,
@@ -18,6 +20,8 @@ use data::store::strong::Standing;
 
 /// A member is suspected after this many missed heartbeats.
 const MISSED: u64 = 2;
+/// A member's lag is shown from this age on. Under load every member has a shorter one.
+const LAG_SHOWN: Millis = Millis(1000);
 
 /// A node's voting state in the strong databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -76,7 +80,7 @@ fn copies(node: &Node, now: Now) -> Vec<String> {
     }
     if let Some(source) = following.source() {
         let end = following.standby_source().map_or("a cut-over", |_| "`quorate promote`");
-        lines.push(format!("following  {source}; other writes are refused until {end}"));
+        lines.push(format!("following  {source}; read-only until {end}"));
         lines.push(format!("copy       {}", age_of_copy(node, now)));
     }
     let here = node.clients.replicas.listed(&node.clients.table).filter(|(it, _)| it.wants_log());
@@ -91,7 +95,7 @@ fn copies(node: &Node, now: Now) -> Vec<String> {
     }
     if let Some(archive) = node.monitoring.stats.load.measured.and_then(|all| all.archive) {
         let (name, seconds) = (&node.monitoring.stats.archive_name, archive.lag.0 as f64 / 1e3);
-        lines.push(format!("archive    {name}, {seconds:.1} s behind"));
+        lines.push(format!("archive    {name}, complete until {seconds:.1} s ago"));
     }
     lines
 }
@@ -103,7 +107,6 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     let own = Part::own(&node.cluster);
     let reach = if reached >= needed { "reached" } else { "not reached" };
     let (leader, term) = (leader(node), node.strong.raft().term().0);
-    let (requests, size) = node.under_way();
     let mut text = String::new();
     // Writing to a string can't fail.
     let mut line = |words: std::fmt::Arguments<'_>| {
@@ -111,20 +114,8 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     };
     line(format_args!("node       {me} {}, {}", members.name(me), own.name()));
     line(format_args!("majority   {reach}: {reached} of {count} nodes vote, {needed} needed"));
-    if let Some(warning) = outage_warning(node) {
-        line(format_args!("warning    {warning}"));
-    }
     let problems = problems(node, now);
-    let critical = problems.iter().filter(|problem| problem.kind.is_critical());
-    let critical = Vec::from_iter(critical.map(|problem| problem.kind.name())).join(", ");
-    if !critical.is_empty() {
-        line(format_args!("critical   {critical}"));
-    }
-    for problem in problems {
-        if let Some(label) = problem.kind.label() {
-            line(format_args!("{label:<10} {}", problem.text));
-        }
-    }
+    problem_lines(node, now, &problems).iter().for_each(|text| line(format_args!("{text}")));
     if let Some(change) = change {
         line(format_args!("change     {change}"));
     }
@@ -134,30 +125,29 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
         report.moves().into_iter().for_each(|moves| line(format_args!("moves      {moves}")));
     }
     if node.setup.access.trusts_network {
-        line(format_args!(
-            "network    trusted (--trust-network): whoever reaches this node can read and change all data"
-        ));
+        line(format_args!("network    trusted (--trust-network)"));
     }
     match leader {
         Some(id) => line(format_args!("leader     {id} {}, term {term}", members.name(id))),
         None => line(format_args!("leader     none known, term {term}")),
     }
-    if let Some(lease) = lease(node) {
+    if let Some(lease) = lease(node, !problems.is_empty()) {
         line(format_args!("lease      {lease}"));
     }
-    let (commit, applied) =
-        (node.strong.raft().leader_commit().0, node.strong.log().committed().index.0);
-    let rest =
-        if leader == Some(me) { "" } else { "; only the leader knows how far the others are" };
-    line(format_args!("log        {commit} entries committed, {applied} applied here{rest}"));
     if let Some(history) = node.monitoring.stats.load.measured.and_then(|all| all.history) {
         let files = node.checkpoint.files_size(node.group_commit.logged());
         line(format_args!("history    {}", history.describe(now.wall_ms, files)));
     }
-    line(format_args!(
-        "requests   {requests} in progress with {size} bytes, {} waiting for a leader",
-        node.strong.sessions.waiting_for_leader(node.strong.log())
-    ));
+    let waiting = node.strong.sessions.waiting_for_leader(node.strong.log());
+    if !problems.is_empty() {
+        let (commit, applied) =
+            (node.strong.raft().leader_commit().0, node.strong.log().committed().index.0);
+        let (requests, size) = node.under_way();
+        line(format_args!("log        {commit} entries committed, {applied} applied here"));
+        line(format_args!(
+            "requests   {requests} in progress with {size} bytes, {waiting} waiting for a leader"
+        ));
+    }
     for member in members.ids() {
         let what = describe_member(node, now, member);
         let placement = node.directory.placements.get(member);
@@ -166,19 +156,34 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     text
 }
 
+/// Returns the line with the names of this node's critical problems, which decides the exit code of `quorate status`,
+/// and a line for each problem of the cluster. Only a problem that this node has gets a label of its own.
+fn problem_lines(node: &Node, now: Now, own: &[Problem]) -> Vec<String> {
+    let critical = own.iter().filter(|problem| problem.kind.is_critical());
+    let critical = Vec::from_iter(critical.map(|problem| problem.kind.name())).join(", ");
+    let first = (!critical.is_empty()).then(|| format!("critical   {critical}"));
+    let lines = with_own(node, now, own).into_iter().map(|listed| {
+        let is_listed =
+            |it: &&Problem| it.kind.name() == listed.problem.name && it.text == listed.problem.text;
+        let label = own.iter().find(is_listed).and_then(|problem| problem.kind.label());
+        format!("{:<10} {listed}", label.unwrap_or("problem"))
+    });
+    first.into_iter().chain(lines).collect()
+}
+
 fn describe_member(node: &Node, now: Now, member: NodeId) -> String {
     let leads = if leader(node) == Some(member) { ", leads" } else { "" };
-    match node.peers.iter().find(|peer| peer.id == member) {
-        Some(peer) => {
-            let lag = lag(now, peer, Behind::of(peer.stream(&node.replica), &node.strong));
-            format!("{}{leads}, {lag}", state(node, now, peer))
+    match node.peers.iter().enumerate().find(|(_, peer)| peer.id == member) {
+        Some((at, peer)) => {
+            format!("{}{leads}{}", state(node, now, peer), lag(node, now, at, peer))
         }
         None => format!("this node, {}{leads}", Part::own(&node.cluster).name()),
     }
 }
 
-/// Describes this node's part in a read lease, if it has one.
-fn lease(node: &Node) -> Option<String> {
+/// Describes this node's part in a read lease, if it has one. A lease that it does not hold matters only to explain a
+/// problem.
+fn lease(node: &Node, has_problem: bool) -> Option<String> {
     let (raft, Millis(duration)) = (node.strong.raft(), node.setup.timing.lease);
     match raft.embargo().0 {
         _ if raft.holds_lease() => {
@@ -191,6 +196,7 @@ fn lease(node: &Node) -> Option<String> {
         _ if raft.holds_follower_lease() => {
             Some(format!("{duration} ms, held: reads do not ask the leader"))
         }
+        _ if !has_problem && leader(node).is_some() => None,
         _ if raft.leads().is_some() && duration > 0 && !raft.is_sole_voter() => {
             Some(format!("{duration} ms, not held: reads ask a follower"))
         }
@@ -209,12 +215,18 @@ pub(super) fn state(node: &Node, now: Now, peer: &Peer) -> String {
     format!("{up}, {}{disk}", Part::of(peer, &node.cluster).name())
 }
 
-/// Describes how much a peer has not acknowledged. What an unreachable peer lacks is unknown: other nodes write too,
-/// and the peer may come back with an empty disk.
-fn lag(now: Now, peer: &Peer, Behind { bytes, entries, is_far, .. }: Behind) -> String {
+/// Describes how much the peer with the index `at` has not acknowledged, as the end of its line. What an unreachable
+/// peer lacks is unknown: other nodes write too, and the peer may come back with an empty disk.
+fn lag(node: &Node, now: Now, at: usize, peer: &Peer) -> String {
     if !peer.links.is_live() {
-        return format!("not heard for {} s", now.mono.since(peer.links.alive_at()).0 / 1000);
+        return format!(", not heard for {} s", now.mono.since(peer.links.alive_at()).0 / 1000);
+    }
+    let stream = peer.stream(&node.replica);
+    let Behind { bytes, entries, is_far, .. } = Behind::of(stream, &node.strong);
+    let age = node.monitoring.stats.lags.get(at).map(|lag| lag.age(now.mono, stream, &node.strong));
+    if !is_far && age < Some(LAG_SHOWN) {
+        return String::new();
     }
     let entries = entries.map(|count| format!("{count} entries and ")).unwrap_or_default();
-    format!("{entries}{bytes} bytes behind{}", if is_far { ", catching up" } else { "" })
+    format!(", {entries}{bytes} bytes behind{}", if is_far { ", catching up" } else { "" })
 }

@@ -5,12 +5,19 @@
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, UnixSocketOptions,
     accounts::{admission::HAS_SHARDS, is_local},
-    admin::{diagnosis, observation::observe_shards, overview::own_bulletin},
+    admin::{
+        diagnosis,
+        observation::observe_shards,
+        overview::{amended_bulletin, own_bulletin},
+    },
     capacity::{self, share::Spread},
     client::{self, Clients, Holding, Input, cluster_kill, wait},
     commands::Call,
     connections::{Ticket, Wait, state::Caller},
-    monitoring::{bulletin::Bulletin, overview::Counters},
+    monitoring::{
+        bulletin::{Bulletin, HAS_ALL_PROBLEMS},
+        overview::Counters,
+    },
     peers::{Service, hangup::Hangup, users::Trust},
     ports::{directory::Mode, sentinel::Credentials},
     replicas::Source,
@@ -184,22 +191,39 @@ impl Node {
     }
 
     /// Takes the bulletins of other shards. When a sample of the load is due, takes it and sends this node's bulletins.
+    /// The peers also get one as soon as a problem begins or ends.
     fn exchange_bulletins(&mut self, now: Now) {
         let (stats, at) = (&mut self.monitoring.stats, now.mono);
         for bulletin in self.shards.iter_mut().flat_map(|shards| shards.take_bulletins()) {
             stats.overview.on_shard(at, bulletin);
         }
-        if !stats.overview.is_due(at) {
-            return;
+        for peer in self.peers.iter().filter(|peer| !peer.links.is_live()) {
+            stats.overview.forget_problems(self.members.address(peer.id));
         }
-        let (requests, latencies) = (stats.load.requests(), stats.load.total());
-        let load = stats.overview.count(Counters { at, requests, latencies });
-        let (own, mut encoded) = (own_bulletin(self, now, load), Vec::new());
-        own.encode(&mut encoded);
+        let is_due = stats.overview.is_due(at);
+        let own = if is_due {
+            let (requests, latencies) = (stats.load.requests(), stats.load.total());
+            let load = stats.overview.count(Counters { at, requests, latencies });
+            Some(own_bulletin(self, now, load))
+        } else {
+            amended_bulletin(self, now)
+        };
+        let Some(own) = own else { return };
+        let (mut whole, mut reduced) = (Vec::new(), Vec::new());
+        own.encode(&mut whole);
+        own.clone().without_problems_about_others().encode(&mut reduced);
         for peer in self.peers.iter_mut() {
-            peer.ask(&Frame::Bulletin { bulletin: &encoded });
+            let shared = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
+            if shared >= Some(HAS_ALL_PROBLEMS) {
+                peer.ask(&Frame::Bulletin { bulletin: &whole });
+            } else if is_due {
+                peer.ask(&Frame::Bulletin { bulletin: &reduced });
+            }
         }
         self.monitoring.stats.overview.on_member(at, own);
+        if !is_due {
+            return;
+        }
         let of_shard = self.monitoring.stats.overview.sample(at, self.members.addresses());
         if let Some(shards) = &mut self.shards {
             shards.send_bulletin(of_shard);

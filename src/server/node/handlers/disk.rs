@@ -117,6 +117,7 @@ impl Node {
             is_restored: found.restored,
             has_old_data: self.databases().has_chosen(),
             is_disaster: found.disaster,
+            was_killed: found.was_killed,
         };
         self.with_cluster(now, |cluster, _, _| cluster.handle_startup(now.mono, &startup));
         if lost {

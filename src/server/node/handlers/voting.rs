@@ -131,9 +131,12 @@ impl Node {
         if disaster == Some(DisasterKind::Lossless) {
             reached(Hook::DisasterStartEnded);
             tracing::info!("the repair is complete: no write to a strong database is lost");
-        } else if disaster == Some(DisasterKind::Lossy) {
+        } else if matches!(disaster, Some(DisasterKind::AfterKill | DisasterKind::Lossy)) {
             reached(Hook::DisasterStartEnded);
             self.monitoring.stats.cold_starts += 1;
+        }
+        if disaster == Some(DisasterKind::Lossy) {
+            self.monitoring.stats.has_lossy_start = true;
             tracing::warn!(
                 "disaster recovery start complete: acknowledged writes that were on no disk are lost, \
                  and deletes that were on no disk may be undone"
@@ -321,6 +324,7 @@ impl Node {
             return;
         }
         self.replica.handle_restarted(member, incarnation);
+        self.monitoring.stats.overview.forget_problems(self.members.address(member));
         self.distrust_donor(member);
     }
 

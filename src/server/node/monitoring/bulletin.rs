@@ -1,17 +1,21 @@
-//! What nodes tell each other for the status page (`docs/reference/monitoring.md#the-status-page`). A bulletin
+//! What nodes tell each other for the status and its page (`docs/reference/monitoring.md#the-status-page`). A bulletin
 //! also shows that another shard is too old. No other decision of a node depends on it.
 
 use super::histogram::Histogram;
 use base::{
     members::{MEMBERS_MAX, MemberAddress},
+    protocol::Protocol,
     record::NodeId,
 };
 use data::command::parameters::ZONE_SIZE_MAX;
 use net::encoding::{Body, Counted, Encoding, Fields, Plain, Repeated, Utf8, skip};
+use replies::problems::is_about_others;
 
 /// Maximum number of problems that a node reports, and maximum bytes of the text of each.
 pub(crate) const PROBLEMS_MAX: usize = 8;
 pub(crate) const TEXT_SIZE_MAX: usize = 1024;
+/// The first protocol whose members are told the problems about other nodes. Earlier ones take them for the sender's.
+pub(crate) const HAS_ALL_PROBLEMS: Protocol = Protocol(22);
 /// Precedes an optional field. The field after that one begins with a size, which is never this large.
 const MARKER: u16 = u16::MAX;
 
@@ -70,7 +74,7 @@ net::messages! {
         pub(crate) is_catching_up: bool,
     }
 
-    /// A problem of the reporting node itself. Its name is text, so that a newer release can report new kinds.
+    /// A problem that the reporting node has found. Its name is text, so that a newer release can report new kinds.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(crate) struct ReportedProblem {
         pub(crate) name: String as Utf8<TEXT_SIZE_MAX>,
@@ -84,9 +88,29 @@ impl Bulletin {
         self.nodes.iter().filter_map(|vitals| vitals.details.as_ref()?.zone.as_ref())
     }
 
+    pub(crate) fn without_problems_about_others(mut self) -> Self {
+        for vitals in &mut self.nodes {
+            vitals.problems.retain(|problem| !is_about_others(&problem.name));
+        }
+        self
+    }
+
     /// Whether not even the sender has reported its details.
     pub(crate) fn lacks_details(&self) -> bool {
         !self.nodes.is_empty() && self.nodes.iter().all(|vitals| vitals.details.is_none())
+    }
+}
+
+impl Vitals {
+    /// Returns the problems that are about the node itself.
+    pub(crate) fn own_problems(&self) -> impl Iterator<Item = &ReportedProblem> {
+        self.problems.iter().filter(|problem| !is_about_others(&problem.name))
+    }
+}
+
+impl From<&ReportedProblem> for replies::Problem {
+    fn from(ReportedProblem { name, is_critical, text }: &ReportedProblem) -> Self {
+        Self { name: name.clone(), critical: *is_critical, text: text.clone() }
     }
 }
 

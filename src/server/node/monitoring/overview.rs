@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{
-    bulletin::{Bulletin, ReportedLag, Vitals},
+    bulletin::{Bulletin, PROBLEMS_MAX, ReportedLag, ReportedProblem, Vitals},
     histogram::Histogram,
 };
 use base::{
@@ -82,6 +82,7 @@ impl Overview {
     fn keep(&mut self, now: Instant, nodes: Vec<Vitals>) {
         let sampled_at = self.samples.back().map(|sample| sample.at);
         for mut vitals in nodes {
+            vitals.problems.truncate(PROBLEMS_MAX);
             // Two bulletins can arrive between two samples. A burst in the first must not be lost.
             if let Some((at, earlier)) = self.nodes.get(&vitals.address)
                 && sampled_at < Some(*at)
@@ -122,6 +123,19 @@ impl Overview {
     /// Returns the vitals of a node, if it has reported recently.
     pub(crate) fn vitals(&self, address: &MemberAddress) -> Option<&Vitals> {
         self.nodes.get(address).map(|(_, vitals)| vitals)
+    }
+
+    /// Returns the problems that a node has reported, unless that report is too old.
+    pub(crate) fn problems(&self, now: Instant, address: &MemberAddress) -> &[ReportedProblem] {
+        let recent = self.nodes.get(address).filter(|(at, _)| now < *at + VALID_FOR);
+        recent.map_or(&[], |(_, vitals)| &vitals.problems)
+    }
+
+    /// Drops the problems of a node that has restarted or is out of reach.
+    pub(crate) fn forget_problems(&mut self, address: &MemberAddress) {
+        if let Some((_, vitals)) = self.nodes.get_mut(address) {
+            vitals.problems.clear();
+        }
     }
 
     /// Returns for each node the highest lag that any other has reported recently.
@@ -172,6 +186,16 @@ mod tests {
         assert_eq!(last(&overview), (90, None, None, 1));
         overview.sample(at(6), std::iter::empty());
         assert_eq!(last(&overview), (0, None, None, 0));
+    }
+
+    #[test]
+    fn the_problems_of_a_node_are_bounded_and_expire() {
+        let (mut overview, mut bulletin) = (Overview::default(), Bulletin::sample(1, 0, 0));
+        let vitals = &mut bulletin.nodes[0];
+        vitals.problems = vec![vitals.problems[0].clone(); 100];
+        let address = vitals.address.clone();
+        overview.on_member(at(1), bulletin);
+        assert_eq!([5, 6].map(|now| overview.problems(at(now), &address).len()), [PROBLEMS_MAX, 0]);
     }
 
     #[test]

@@ -98,7 +98,7 @@ impl Kind {
         Self::NAMES[self as usize]
     }
 
-    /// Returns the first word of the problem's line in STATUS, or `None` if other lines already show the problem.
+    /// Returns the first word of the problem's line in STATUS at a node that has it, or `None` for `problem`.
     pub(crate) const fn label(self) -> Option<&'static str> {
         match self {
             Self::NoMajority | Self::MemberDown => None,
@@ -158,6 +158,12 @@ pub(crate) struct Problem {
     pub(crate) kind: Kind,
     /// What is wrong, and what to do.
     pub(crate) text: String,
+}
+
+impl From<&Problem> for replies::Problem {
+    fn from(Problem { kind, text }: &Problem) -> Self {
+        Self { name: kind.name().to_owned(), critical: kind.is_critical(), text: text.clone() }
+    }
 }
 
 /// Problems that were logged, and when each was last seen.

@@ -29,6 +29,8 @@ pub(crate) struct Stats {
     pub(crate) evicted_clients: u64,
     /// Disaster recovery starts that this node took part in.
     pub(crate) cold_starts: u64,
+    /// Whether one of them followed anything worse than a kill of all members.
+    pub(crate) has_lossy_start: bool,
     /// How often the outbox to a peer overflowed.
     pub(crate) behind: u64,
     /// Records and flushes that were refused because their version was too far in the future.

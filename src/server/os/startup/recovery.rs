@@ -244,6 +244,12 @@ fn log_report(report: &Report) {
     }
     match report.lacks {
         Loss::None => {}
+        Loss::Tail if report.was_killed => {
+            info!(
+                "this node was not shut down cleanly; the machine has kept running, so its writes are there \
+                 unless the disk has failed"
+            );
+        }
         Loss::Tail => warn!(
             "this node stopped before it had synced its log (--fsync everysec), and nothing shows that the \
              system wrote the rest: acknowledged writes may be missing"
@@ -252,7 +258,7 @@ fn log_report(report: &Report) {
             warn!("the end of the log is missing, and acknowledged writes with it");
         }
     }
-    if report.lost() {
+    if report.lost() && !report.was_killed {
         warn!("this node may have lost data: it will recover what its peers have, if it has any");
     }
     if report.fresh {
