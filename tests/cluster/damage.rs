@@ -71,7 +71,7 @@ fn damage_is_reported_and_repaired_from_the_peers() {
     nodes.client(0).wait_for("DBSIZE", "50");
     assert!(nodes.client(0).info("persistence").contains("damage_found:1\r\n"));
     let process = nodes.process(0);
-    let whole = "lost data recovered";
+    let whole = "has all the data that its peers have";
     wait_until("word that all is there again", || process.logged().contains(whole));
 
     // The node must have written its log messages before it is killed.

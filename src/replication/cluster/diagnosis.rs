@@ -101,6 +101,17 @@ impl Cluster {
     }
 }
 
+/// Describes the wait of a node that was only killed. `absent` names the members that it waits for.
+fn after_kill(absent: &str) -> String {
+    let state =
+        "this node was not shut down cleanly, and compares its log with those of the others";
+    if absent.is_empty() {
+        format!("{state}; wait")
+    } else {
+        format!("{state}: waiting for {absent}")
+    }
+}
+
 /// This node and its cluster.
 impl Cluster {
     /// Returns why this node can't serve requests that need a majority, or `None` if it votes and reaches one.
@@ -181,20 +192,15 @@ impl Cluster {
             format!("{} of {all} nodes may have lost writes, too many to recover", all - intact);
         let absent = peers.names(|peer| !peer.votes && !peer.is_waiting());
         if self.disaster.follows_kill(peers, own) && (voters == 0 || !absent.is_empty()) {
-            let state = "this node was not shut down cleanly, and compares its log with those of the others";
-            return Some(match &*absent {
-                "" => format!("{state}; wait"),
-                _ => format!("{state}: waiting for {absent}"),
-            });
+            return Some(after_kill(&absent));
         }
         if !absent.is_empty() {
+            let lack =
+                format!("may have lost writes and needs {needed} that vote, reached {voters}");
             return Some(if is_stuck {
                 format!("{stuck}; a disaster recovery start waits for {absent}")
             } else {
-                format!(
-                    "this node may have lost writes and needs {needed} that vote, reached {voters}: \
-                     waiting for {absent}"
-                )
+                format!("this node {lack}: waiting for {absent}")
             });
         }
         let voting = if self.votes() {

@@ -202,7 +202,8 @@ impl Disaster {
         } else if is_lossless {
             tracing::info!("the members have repaired their logs from each other");
         } else if follows_kill {
-            tracing::info!("no member was shut down cleanly: continuing from the newest log");
+            // The log shows the target, which is otherwise the name of this module.
+            tracing::info!(target: "quorate_cluster", "no member was shut down cleanly: continuing from the newest log");
         } else {
             let count = peers.members.len();
             tracing::warn!(

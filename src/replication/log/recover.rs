@@ -236,9 +236,7 @@ pub fn open<D: Disk>(
         loss: identity.loss,
         format: identity.format,
         lacks,
-        was_killed: identity.loss == Loss::Tail
-            && !run_info.disaster
-            && matches!(&found, Found::Mine(last) if last.lacks_only_memory(run_info)),
+        was_killed: identity.loss == Loss::Tail && found.lacks_only_memory(run_info),
         history: identity.history,
         clean,
         checkpoint,
@@ -275,6 +273,11 @@ enum Found {
 }
 
 impl Found {
+    /// See [`Identity::lacks_only_memory`].
+    fn lacks_only_memory(&self, next: &RunInfo) -> bool {
+        !next.disaster && matches!(self, Self::Mine(last) if last.lacks_only_memory(next))
+    }
+
     /// See [`Identity::loss_of`].
     fn loss(&self, end: Seq, clean: bool, next: &RunInfo) -> Loss {
         match self {

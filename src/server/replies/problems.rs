@@ -4,8 +4,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Problem, Status};
-
 /// The problems that are about other nodes than the one that reports them. Their text says which.
 const ABOUT_OTHERS: [&str; 7] = [
     "member_down",
@@ -19,6 +17,15 @@ const ABOUT_OTHERS: [&str; 7] = [
 
 pub fn is_about_others(name: &str) -> bool {
     ABOUT_OTHERS.contains(&name)
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Problem {
+    /// One of the names in `docs/reference/monitoring.md`, like `no_leader`.
+    pub name: String,
+    pub critical: bool,
+    pub text: String,
 }
 
 /// A problem, and the nodes that report it.
@@ -49,35 +56,6 @@ pub fn merge<'a>(reports: impl IntoIterator<Item = (&'a str, Problem)>) -> Vec<C
     }
     list.sort_by_cached_key(|it| (!it.problem.critical, it.problem.name.clone()));
     list
-}
-
-/// The part of an entry of `nodes` in the status that has the node's problems.
-#[derive(Clone, Debug, Deserialize)]
-pub struct NodeReport {
-    name: String,
-    report: Option<Reported>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct Reported {
-    problems: Vec<Problem>,
-}
-
-impl Status {
-    /// Returns the problems of the cluster. For an earlier release they are merged from the reports of the nodes.
-    pub fn all_problems(&self) -> Vec<ClusterProblem> {
-        if let Some(list) = &self.cluster_problems {
-            return list.clone();
-        }
-        let shards = self.shards.iter().flat_map(|list| &list.shards);
-        let down = self.members.iter().filter(|member| !member.up).map(|member| &member.name);
-        let down = Vec::from_iter(down.chain(shards.flat_map(|shard| &shard.unreachable)));
-        let others =
-            self.nodes.iter().filter(|it| it.name != self.node && !down.contains(&&it.name));
-        let others = others.filter_map(|it| Some((&it.name, &it.report.as_ref()?.problems)));
-        let all = [(&self.node, &self.problems)].into_iter().chain(others);
-        merge(all.flat_map(|(node, list)| list.iter().map(move |it| (node.as_str(), it.clone()))))
-    }
 }
 
 impl ClusterProblem {
@@ -126,18 +104,6 @@ mod tests {
         let reports =
             [("a:1", "member_down", "c"), ("b:1", "member_down", "c"), ("c:1", "member_down", "a")];
         assert_eq!(lines(&reports), ["member_down at a:1, b:1: c", "member_down at c:1: a"]);
-    }
-
-    #[test]
-    fn the_list_of_an_earlier_release_has_the_reports_of_the_members_that_are_up() {
-        let report = r#""report": { "problems": [{ "name": "disk_low", "text": "x" }] }"#;
-        let status = format!(
-            r#"{{ "node": "a", "majority": {{}}, "problems": [],
-                "members": [{{ "name": "b", "up": true }}, {{ "name": "c", "up": false }}],
-                "nodes": [{{ "name": "a", {report} }}, {{ "name": "b", {report} }}, {{ "name": "c", {report} }}] }}"#
-        );
-        let listed = serde_json::from_str::<Status>(&status).unwrap().all_problems();
-        assert_eq!(Vec::from_iter(listed.iter().map(ToString::to_string)), ["disk_low at b: x"]);
     }
 
     #[test]

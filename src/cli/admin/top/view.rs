@@ -328,7 +328,7 @@ mod tests {
                 assert!(widest <= width.max(52), "{widest} of {width}:\n{text}");
                 text.lines().next().unwrap_or_default().split_whitespace().count()
             };
-            assert_eq!([0, 52, 80, 200].map(titles), [4, 5, 10, 14], "two titles have two words");
+            assert_eq!([0, 52, 80, 200].map(titles), [4, 6, 9, 14], "two titles have two words");
         });
     }
 

@@ -19,7 +19,7 @@ impl Refill {
     pub(crate) fn poll_done(&mut self, group_commit: &GroupCommit) -> bool {
         let is_done = matches!(*self, Self::Durable(batch) if batch.is_none_or(|batch| group_commit.is_durable(batch)));
         if is_done {
-            tracing::info!("lost data recovered, as far as any peer had it");
+            tracing::info!("this node has all the data that its peers have");
             *self = Self::Done;
         }
         is_done
