@@ -195,12 +195,11 @@ impl Cluster {
             return Some(after_kill(&absent));
         }
         if !absent.is_empty() {
-            let lack =
-                format!("may have lost writes and needs {needed} that vote, reached {voters}");
+            let lack = format!("needs {needed} that vote, reached {voters}");
             return Some(if is_stuck {
                 format!("{stuck}; a disaster recovery start waits for {absent}")
             } else {
-                format!("this node {lack}: waiting for {absent}")
+                format!("this node may have lost writes and {lack}: waiting for {absent}")
             });
         }
         let voting = if self.votes() {

@@ -114,6 +114,12 @@ impl Sample {
         lines.filter_map(parse).collect()
     }
 
+    /// Whether the node's problems have their real names, and not just the labels of an earlier release's lines.
+    pub(super) fn names_problems(&self) -> bool {
+        let mut lines = self.status_text.lines().filter_map(|line| line.split_once(' '));
+        self.status.is_some() || lines.any(|(_, rest)| ClusterProblem::parse(rest.trim()).is_some())
+    }
+
     /// The id of the node's shard, or `None` if the cluster has only one.
     pub(super) fn shard(&self) -> Option<u64> {
         self.info.number("shard_id")
