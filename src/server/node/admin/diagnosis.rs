@@ -31,7 +31,7 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
         let weaker = for_weaker_keys(node, " and refuses writes to the weaker databases");
         (Kind::ClockWrong, format!("{}; {until}{weaker}", node.replica.wall_clock.error()))
     });
-    let disaster = (node.monitoring.stats.cold_starts > 0).then(|| {
+    let disaster = node.monitoring.stats.has_lossy_start.then(|| {
         let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
         (Kind::DisasterStart, text.to_owned())
     });
@@ -314,7 +314,7 @@ fn member_problem(node: &Node) -> Option<(Kind, String)> {
 }
 
 /// Returns a warning if voters are down, and the others are only just a majority.
-pub(super) fn outage_warning(node: &Node) -> Option<&'static str> {
+fn outage_warning(node: &Node) -> Option<&'static str> {
     let (reached, _, needed) = node.peers.tally(node.cluster.votes());
     let voters = node.peers.quorums.voters();
     let misses_voter =
@@ -413,7 +413,7 @@ fn leader_problem(node: &Node, now: Now) -> Option<String> {
     let needs_all = node.raft().promise().data_loss.awaits_election() && !down.is_empty();
     let why = match leader {
         None if needs_all => format!(
-            "the election after a disaster recovery start needs all members; start {down}, or go on without \
+            "the first election after their recovery needs all members; start {down}, or go on without \
              what is lost for good: quorate members rescue --dead ID"
         ),
         None => "this node hears no leader; check the network between the members".to_owned(),
