@@ -165,6 +165,14 @@ groups:
           summary: "The standby of which {{ $labels.instance }} is a node has an old copy, or none"
           runbook: docs/operate/two-regions.md#keep-a-standby
 
+      - alert: QuorateStandbyLogin
+        expr: quorate_problem{problem="standby_login"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a login that its standby or source refuses"
+          runbook: docs/operate/security.md#change-a-password
+
       - alert: QuorateFormerSourceUnfenced
         expr: max by (job) (quorate_problem{problem="former_source_unfenced"}) == 1
         labels: { severity: critical }

@@ -59,7 +59,7 @@ pub use crate::{
     },
     node::Node,
     numbering::StrongDatabases,
-    standby::{FeederTask, FeederWork},
+    standby::{FeederFailures, FeederTask, FeederWork},
 };
 pub use cluster::discovery;
 pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};

@@ -20,7 +20,7 @@ use crate::{
     reply_to::ReplyTo,
     setup::{Setup, Stopping},
     shards::{Shards, levels::Levels},
-    standby::{FeederTask, Standby},
+    standby::{FeederFailures, FeederTask, Standby},
 };
 use base::{
     members::{ClusterIdentity, Configuration, Members, Provenance},
@@ -571,9 +571,9 @@ impl Node {
         Some(FeederTask { term, epoch: following.epoch(), work })
     }
 
-    /// Reports why the feeder does not get on, as one line, or that it does.
-    pub fn set_feeder_failure(&mut self, failure: Option<String>) {
-        self.standby.failure = failure;
+    /// Reports why the feeder does not get on, or that it does.
+    pub fn set_feeder_failures(&mut self, failures: FeederFailures) {
+        self.standby.failures = failures;
     }
 
     /// Returns the standing of the cluster. An empty one that `standby-of` is about to make a standby must not get
@@ -588,12 +588,13 @@ impl Node {
         if is_about_to_copy { Standing::Copying } else { following.standing() }
     }
 
-    pub(crate) fn standby_problems(&self, now: Now) -> [Option<(Kind, String)>; 2] {
+    pub(crate) fn standby_problems(&self, now: Now) -> [Option<(Kind, String)>; 3] {
         let (following, own) =
             (self.tables.metadata.following(), self.members.name(self.members.me()));
         [
             self.standby.standing_problem(following, self.standing(), own),
             self.standby.copy_problem(following, self.is_in_first_shard(), now.wall_ms),
+            self.standby.login_problem(following, &self.clients.accounts.users),
         ]
     }
 

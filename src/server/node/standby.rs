@@ -7,7 +7,7 @@
 use crate::monitoring::problems::Kind;
 use base::time::Millis;
 use data::{
-    acl::Edit,
+    acl::{Edit, Users},
     store::strong::{Following, Standing},
 };
 
@@ -33,12 +33,20 @@ pub enum FeederWork {
     Watch,
 }
 
+/// What a feeder reports to its node, each as one line.
+#[derive(Clone, Debug, Default, Hash)]
+pub struct FeederFailures {
+    /// Why the feeder does not get on.
+    pub work: Option<String>,
+    /// Why a new connection to the other cluster can't log in, and what to do.
+    pub login: Option<String>,
+}
+
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Standby {
     /// Whether the node has the setting `standby-of`.
     pub(crate) is_configured: bool,
-    /// Why this node's feeder does not get on.
-    pub(crate) failure: Option<String>,
+    pub(crate) failures: FeederFailures,
     /// The change of users that the feeder has requested, until it is passed to the log.
     pub(crate) copied_edit: Option<Edit>,
 }
@@ -90,7 +98,7 @@ impl Standby {
             }
             _ => return None,
         };
-        let text = match &self.failure {
+        let text = match &self.failures.work {
             Some(failure) => format!("{state}: {failure}"),
             None if self.is_pending(following) => {
                 format!("{state}; it must be unused, and all its nodes need the setting")
@@ -101,6 +109,22 @@ impl Standby {
             None => format!("{state}; check the source and `quorate import --follow`"),
         };
         Some((Kind::StandbyBehind, text))
+    }
+
+    /// Returns the problem of a login that fails at the other cluster, or at this standby, which has its source's
+    /// users.
+    pub(crate) fn login_problem(
+        &self,
+        following: &Following,
+        users: &Users,
+    ) -> Option<(Kind, String)> {
+        let is_outdated = following.standby_source().is_some() && users.refuses_initial_password();
+        let own = is_outdated.then_some(
+            "this standby has the passwords of its source, and the one in this node's password-file is not among \
+             them, so `quorate promote` can't log in with it; put the source's password into that file",
+        );
+        let texts = Vec::from_iter(self.failures.login.as_deref().into_iter().chain(own));
+        (!texts.is_empty()).then(|| (Kind::StandbyLogin, texts.join(". Also, ")))
     }
 
     /// Returns the problem of a cluster that serves less than it is meant to, or that may not be the only open one.
@@ -145,7 +169,7 @@ impl Standby {
         } else if state != Following::IS_UNFENCED.as_bytes() {
             return None;
         }
-        let why = self.failure.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
+        let why = self.failures.work.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
         let text = format!(
             "this cluster was promoted, and has not fenced its former source {former}{why}. If that runs, \
              both take writes. When it is back, run {demote} there; if it is gone for good, run \

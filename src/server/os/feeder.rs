@@ -6,7 +6,7 @@
 use std::{sync::Arc, thread};
 
 use crate::{own_node::OwnNode, process::stop::Stopper};
-use node::{FeederTask, Node};
+use node::{FeederFailures, FeederTask, Node};
 
 /// The work of the thread. It returns once [`OwnNode::has_ended`].
 pub type Feed = Arc<dyn Fn(OwnNode) + Send + Sync>;
@@ -35,11 +35,11 @@ impl Feeder {
     ) -> Vec<mio::net::TcpStream> {
         let task = node.feeder_task();
         if task.as_ref() != self.running.as_ref().map(|running| &running.task) {
-            node.set_feeder_failure(None);
+            node.set_feeder_failures(FeederFailures::default());
             self.running = task.map(|task| self.start(task, reactor));
         }
         let Some(running) = &self.running else { return Vec::new() };
-        node.set_feeder_failure(running.node.failure());
+        node.set_feeder_failures(running.node.failures());
         running.node.take_unaccepted()
     }
 

@@ -8,6 +8,7 @@ use std::{
 };
 
 use crate::process::stop::Stopper;
+use node::FeederFailures;
 
 /// A thread's access to its node.
 #[derive(Clone, Debug)]
@@ -23,7 +24,7 @@ struct Shared {
     unaccepted: Vec<mio::net::TcpStream>,
     /// The thread's ends of all connections.
     dialed: Vec<Weak<TcpStream>>,
-    failure: Option<String>,
+    failures: FeederFailures,
 }
 
 impl OwnNode {
@@ -54,11 +55,16 @@ impl OwnNode {
     /// Sets the failure that the node's status shows. Returns whether that is news.
     pub fn set_failure(&self, failure: Option<String>) -> bool {
         let mut shared = self.lock();
-        std::mem::replace(&mut shared.failure, failure) != shared.failure
+        std::mem::replace(&mut shared.failures.work, failure) != shared.failures.work
     }
 
-    pub(crate) fn failure(&self) -> Option<String> {
-        self.lock().failure.clone()
+    /// Sets why the other cluster refuses this one's login, for the node's status.
+    pub fn set_login_refusal(&self, refusal: Option<String>) {
+        self.lock().failures.login = refusal;
+    }
+
+    pub(crate) fn failures(&self) -> FeederFailures {
+        self.lock().failures.clone()
     }
 
     /// Returns the connections that the thread has opened since the last call.

@@ -50,6 +50,7 @@ impl Connection {
         resp3: bool,
         timeout: Duration,
     ) -> io::Result<Self> {
+        let options = &*options.current(target)?;
         let first = options.timeout().unwrap_or_else(|| timeout.min(CONNECT_TIMEOUT));
         let socket = options.dial(target, first)?;
         let mut connection = match Self::log_in(socket, target, options, resp3, first) {

@@ -32,7 +32,7 @@ pub use framing::{Framing, MARK_SIZE};
 pub use info::{Info, Peer, members_by_shard};
 pub use json::to_json;
 pub use leader::{LeaderClient, Nodes};
-pub use options::{ConnectOptions, Connector, LazyOptions, read_password};
+pub use options::{ConnectOptions, Connector, LazyOptions, LoginFiles, read_password};
 pub use remote::{Remote, elements, text_field};
 pub use replies;
 pub use retry::Retry;

@@ -1,6 +1,6 @@
 //! The settings for connecting to servers: credentials, TLS and timeouts.
 
-use std::{fmt, io, path::Path, sync::Arc, time::Duration};
+use std::{borrow::Cow, fmt, io, path::Path, sync::Arc, time::Duration};
 
 use os::config::Password;
 use tool::{Failure, runtime::Socket};
@@ -21,6 +21,11 @@ pub trait Connector: fmt::Debug + Send + Sync {
     fn has_ended(&self) -> bool;
 }
 
+/// Files with credentials and TLS settings, which may change while a program runs.
+pub trait LoginFiles: fmt::Debug + Send + Sync {
+    fn read(&self) -> Result<ConnectOptions, Failure>;
+}
+
 /// The credentials, TLS settings and timeout for connections. They are the same for all nodes of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectOptions {
@@ -35,6 +40,8 @@ pub struct ConnectOptions {
     /// be busy.
     is_required: bool,
     connector: Option<Arc<dyn Connector>>,
+    /// If set, each connection takes its credentials and TLS settings from here.
+    files: Option<Arc<dyn LoginFiles>>,
 }
 
 impl ConnectOptions {
@@ -47,6 +54,21 @@ impl ConnectOptions {
     /// Returns options with which every address leads to `connector`.
     pub fn with_connector(connector: Arc<dyn Connector>) -> Self {
         Self { connector: Some(connector), ..Self::default() }
+    }
+
+    /// Returns options that read `files` now, and again for each connection.
+    pub fn from_files(files: Arc<dyn LoginFiles>) -> Result<Self, Failure> {
+        let options = files.read()?;
+        Ok(Self { files: Some(files), ..options })
+    }
+
+    /// Returns the options for a new connection to `target`.
+    pub(crate) fn current(&self, target: &Target) -> io::Result<Cow<'_, Self>> {
+        let Some(files) = &self.files else { return Ok(Cow::Borrowed(self)) };
+        let read = files.read().and_then(|options| options.for_target(target));
+        let read =
+            read.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;
+        Ok(Cow::Owned(Self { timeout: self.timeout, is_required: self.is_required, ..read }))
     }
 
     pub(crate) fn dial(&self, target: &Target, timeout: Duration) -> io::Result<Box<dyn Socket>> {

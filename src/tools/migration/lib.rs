@@ -35,4 +35,4 @@ pub use follow::{
     source::SentinelAccess,
 };
 pub use import::Import;
-pub use standby::{Demote, Feeder, Promote};
+pub use standby::{Demote, Feeder, LoginWatch, Promote};

@@ -1,6 +1,6 @@
 //! `--standby-of`, `quorate promote` and `quorate demote`.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use super::{
     cut_over::{text, url},
@@ -265,6 +265,65 @@ fn a_switch_needs_the_logins_of_both_directions() {
     run(&["cli", near, "--config", &to_near, "SET", "k", "1"], 0, "OK");
     file("back.toml", "password-file = \"far\"");
     run(&["promote", far, "--config", &settings], 0, "none was lost");
+}
+
+/// Starts a node with these settings, in a folder of its own.
+fn node_with(folder: &Path, port: u16, settings: &str) -> (Process, String) {
+    let settings = format!("port = {port}\ndata = \"{port}\"\n{settings}");
+    let config = private_file(folder, &format!("{port}.toml"), &settings);
+    (Process::start(&["--config".to_owned(), config.clone()]), config)
+}
+
+/// The standby kept its open connections, so its status was clean until they broke.
+#[test]
+fn a_password_that_the_standby_lacks_is_a_problem_until_its_files_have_it() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = |name: &str, text: &str| private_file(folder.path(), name, text);
+    let declare = |admin: &str, feeder: &str| {
+        let rules = "~* &* +@all";
+        file("acl", &format!("user default on {admin} {rules}\nuser feeder on {feeder} {rules}\n"));
+    };
+    declare(">first", ">one");
+    for (name, text) in [("near", "first"), ("far", "first"), ("feeder", "one")] {
+        file(name, text);
+    }
+    file("login.toml", "user = \"feeder\"\npassword-file = \"feeder\"");
+    let ports = free_ports(2);
+    let shared = "acl-file = \"acl\"\nstandby-config = \"login.toml\"\npassword-file";
+    let (mut source, near) = node_with(folder.path(), ports[0], &format!("{shared} = \"near\""));
+    let settings = format!("{shared} = \"far\"\nstandby-of = [\"localhost:{}\"]", ports[0]);
+    let (mut standby, far) = node_with(folder.path(), ports[1], &settings);
+    let status = |config: &str| quorate(&["status", "--json", "--config", config]).stdout;
+    let wait_for_problem = |words: &str| {
+        wait_until(words, || {
+            quorate(&["status", "--config", &far, "-a", "second"]).stdout.contains(words)
+        });
+    };
+    let wait_for_health =
+        |config: &str| wait_until("no problem", || status(config).contains("\"problems\":[]"));
+    wait_until("a copy", || quorate(&["status", "--config", &far]).stdout.contains("at most"));
+
+    declare(">second", ">two");
+    file("near", "second");
+    wait_for_problem("put the source's password into that file");
+    wait_for_problem("login.toml names");
+    file("far", "second");
+    file("feeder", "two");
+    wait_for_health(&far);
+
+    source.kill();
+    let _source = Process::start(&["--config".to_owned(), near.clone()]);
+    wait_until("a write", || quorate(&["cli", "--config", &near, "SET", "k", "7"]).code == Some(0));
+    wait_until("the write", || {
+        quorate(&["cli", "--config", &far, "GET", "k"]).stdout.contains('7')
+    });
+    assert!(!standby.logged().contains("anew"));
+    run(&["promote", "--config", &far], 0, "none was lost");
+    wait_for_health(&near);
+
+    // The open cluster needs its login to fence the other one, and for the way back.
+    file("feeder", "wrong");
+    wait_until("the problem", || status(&far).contains("standby_login"));
 }
 
 #[test]

@@ -39,7 +39,7 @@ def syncs(fast: int) -> Series:
 
 PROBLEMS = ["disk_low", "disk_full", "memory_low", "memory_full", "clock_wrong", "displaced", "no_leader",
             "databases_differ", "keys_differ", "shard_down", "shard_behind", "move_stuck", "disk_stalled",
-            "database_refusals", "archive_behind", "archive_foreign", "leader_busy", "standby_behind",
+            "database_refusals", "archive_behind", "archive_foreign", "leader_busy", "standby_behind", "standby_login",
             "file_refused", "acl_file_differs", "index_failed", "fenced", "former_source_unfenced",
             "member_diverged", "data_damaged", "catch_up_blocked", "zone_has_majority", "lease_lapses"]
 HEALTHY = (

@@ -25,7 +25,7 @@ pub struct User {
     on: bool,
     /// Whether any password is accepted.
     nopass: bool,
-    passwords: Vec<PasswordHash>,
+    pub(super) passwords: Vec<PasswordHash>,
     /// Set by Redis' rules `skip-sanitize-payload` and `sanitize-payload`. The flag is stored and listed, but has no
     /// effect here.
     skips_sanitize: Option<bool>,

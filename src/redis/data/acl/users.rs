@@ -98,6 +98,13 @@ impl Users {
         self.initial = Self::new(password).initial;
     }
 
+    /// Whether the default user is on, and no longer accepts the password that it would get by a reset.
+    #[must_use]
+    pub fn refuses_initial_password(&self) -> bool {
+        let user = self.default_user();
+        user.is_on() && self.initial.passwords.iter().any(|hash| !user.accepts_hash(hash))
+    }
+
     /// Adds or replaces a user.
     pub fn put(&mut self, user: User) {
         self.by_name.insert(user.name().into(), Arc::new(user));

@@ -34,6 +34,7 @@ pub(crate) enum Kind {
     LeaderBusy,
     ArchiveForeign,
     StandbyBehind,
+    StandbyLogin,
     FileRefused,
     AclFileDiffers,
     IndexBuilding,
@@ -51,7 +52,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 40] = [
+    pub(crate) const NAMES: [&str; 41] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -79,6 +80,7 @@ impl Kind {
         "leader_busy",
         "archive_foreign",
         "standby_behind",
+        "standby_login",
         "file_refused",
         "acl_file_differs",
         "index_building",
@@ -116,7 +118,7 @@ impl Kind {
             }
             Self::ArchiveBehind | Self::ArchiveForeign => Some("archive"),
             Self::LeaderBusy => Some("busy"),
-            Self::StandbyBehind | Self::CopyIncomplete => Some("standby"),
+            Self::StandbyBehind | Self::StandbyLogin | Self::CopyIncomplete => Some("standby"),
             Self::Fenced => Some("fenced"),
             Self::FormerSourceUnfenced | Self::FormerSourceFenced => Some("promoted"),
             Self::FileRefused | Self::AclFileDiffers => Some("files"),

@@ -15,7 +15,7 @@ use crate::follow::{
     status::{self, ShardStatus},
 };
 
-/// How long a lost source is tried before the files of its login are read again.
+/// How long a lost source is tried before the feeder begins anew.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The pause after a failure is as long as the attempt took, within these bounds. So a copy that keeps failing near its
 /// end does not keep the source busy.

@@ -5,6 +5,7 @@ mod demote;
 mod feeder;
 mod former_source;
 mod login_check;
+mod login_watch;
 mod promote;
 
 use std::{slice, time::Duration};
@@ -21,6 +22,7 @@ use crate::follow::{
 };
 pub use demote::Demote;
 pub use feeder::Feeder;
+pub use login_watch::LoginWatch;
 pub use promote::Promote;
 
 /// How long a node may take to show that it serves.
