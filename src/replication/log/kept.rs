@@ -71,16 +71,20 @@ pub fn files(names: &[String]) -> Vec<File> {
     files
 }
 
-/// Like [`files`], for a directory whose node may be running. A listing can miss a file that is renamed meanwhile, so
-/// the directory is listed until two listings agree.
+/// Like [`files`], for a directory whose node may be running.
 pub fn list<D: Disk>(disk: &mut D) -> Result<Vec<File>, DiskError> {
+    Ok(files(&stable_names(disk)?))
+}
+
+/// Lists a directory until two listings agree, because one can miss a file that is renamed meanwhile.
+pub(super) fn stable_names<D: Disk>(disk: &mut D) -> Result<Vec<String>, DiskError> {
     let mut names = disk.names()?;
     for _ in 1..LISTINGS_MAX {
         if std::mem::replace(&mut names, disk.names()?) == names {
             break;
         }
     }
-    Ok(files(&names))
+    Ok(names)
 }
 
 /// Opens a checkpoint or a segment under the name that it has now.

@@ -10,6 +10,7 @@ use super::{
     frame::Seq,
     header::{Header, Kind, Owner},
     identity::{Home, IDENTITY, Identity, Loss},
+    kept,
     loss::lacks_log,
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
@@ -168,7 +169,7 @@ pub fn verify<D: Disk>(
 fn open_all<D: Disk>(disk: &mut D) -> Result<Files<D::File>, DiskError> {
     let mut tries = 1;
     loop {
-        let names = disk.names()?;
+        let names = kept::stable_names(disk)?;
         let mut files = Files::of(&names, false);
         let Err((name, error)) = open_each(disk, &mut files) else { return Ok(files) };
         let vanished = !disk.names()?.contains(&name);

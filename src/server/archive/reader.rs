@@ -112,6 +112,11 @@ impl Archive {
         (self.manifest.complete_ms, self.manifest.complete_index)
     }
 
+    /// Returns the name of the oldest object of the log. It changes before any object of this history is deleted.
+    pub fn oldest_object(&self) -> Option<String> {
+        self.manifest.history().first().map(|segment| segment.run.log_object(segment.first))
+    }
+
     /// Reads every object, and returns what is wrong.
     pub fn verify(&self, store: &mut impl Store) -> Vec<Error> {
         let mut findings = Vec::new();

@@ -81,6 +81,11 @@ impl S3Archive {
         self.archive.complete_until()
     }
 
+    /// See [`Archive::oldest_object`].
+    pub fn oldest_object(&self) -> Option<String> {
+        self.archive.oldest_object()
+    }
+
     /// Returns why the store has failed a read, if it has. The archive must then be found again.
     pub fn outage(&self) -> Option<String> {
         self.outage.get().map(Error::to_string)

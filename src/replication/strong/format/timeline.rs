@@ -22,6 +22,9 @@ use log::{
 };
 use raft::Position;
 
+/// How often a directory is listed for one reading, if its node keeps removing the files that are to be read.
+const LISTINGS_MAX: usize = 32;
+
 /// A point in the history. The state *before* it lacks the entry at that position, or the first entry with that time or
 /// a later one, and all entries after.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +132,15 @@ enum End {
     Broken(Seq, Option<String>),
 }
 
+/// What a walk has found so far.
+#[derive(Default)]
+struct Walk {
+    spans: Spans,
+    damage: Vec<String>,
+    /// The last entry that was passed on.
+    visited: Position,
+}
+
 /// Collects the spans of a walk.
 #[derive(Default)]
 struct Spans {
@@ -164,6 +176,15 @@ impl Timeline {
     /// # Errors
     /// If the disk fails.
     pub fn open<D: Disk>(disk: &mut D) -> Result<Self, HistoryError> {
+        let mut opened = Self::list(disk);
+        for _ in 1..LISTINGS_MAX {
+            let Err(HistoryError::GivenUp(_)) = opened else { break };
+            opened = Self::list(disk);
+        }
+        opened
+    }
+
+    fn list<D: Disk>(disk: &mut D) -> Result<Self, HistoryError> {
         let (listing, mut starts) = (Listing::new(disk).map_err(HistoryError::Disk)?, Vec::new());
         for origin in listing.origins() {
             let (mut head, mut is_imported) = (None, false);
@@ -185,7 +206,7 @@ impl Timeline {
                 Ok(()) if starts.is_empty() => Ok(head.unwrap_or_default()),
                 Ok(()) => head.ok_or_else(|| incomplete(origin)),
                 Err(ReadError::Found(finding, _)) => Err(finding.to_string()),
-                Err(ReadError::Gone(_)) => continue,
+                Err(ReadError::Gone(file)) => return Err(HistoryError::GivenUp(file)),
                 Err(ReadError::Disk(error)) if error.action == DiskError::DAMAGE => {
                     Err(error.to_string())
                 }
@@ -229,8 +250,11 @@ impl Timeline {
     /// Passes each committed entry with data to `visit`, the oldest first, until that breaks. The walk continues after
     /// gaps and damage. With `since` it begins at the newest checkpoint before that point.
     ///
+    /// If the node removes a file meanwhile, the walk goes on with the files that it has then. Entries that were removed
+    /// before they were read are a gap between the spans.
+    ///
     /// # Errors
-    /// If the disk fails, or a file is removed meanwhile.
+    /// If the disk fails, or files are removed faster than they can be read.
     pub fn walk<D: Disk>(
         &self,
         disk: &mut D,
@@ -238,11 +262,32 @@ impl Timeline {
         visit: &mut dyn FnMut(CommittedEntry<'_>) -> ControlFlow<()>,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Walked, HistoryError> {
+        let mut walk = Walk::default();
+        let mut walked = self.walk_on(disk, since, &mut walk, visit, progress);
+        for _ in 1..LISTINGS_MAX {
+            let Err(HistoryError::GivenUp(_)) = walked else { break };
+            walked = Self::open(disk)?.walk_on(disk, since, &mut walk, visit, progress);
+        }
+        walked.map(|()| Walked { spans: walk.spans.all, damage: walk.damage })
+    }
+
+    fn walk_on<D: Disk>(
+        &self,
+        disk: &mut D,
+        since: Option<Point>,
+        Walk { spans, damage, visited }: &mut Walk,
+        visit: &mut dyn FnMut(CommittedEntry<'_>) -> ControlFlow<()>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<(), HistoryError> {
         let candidates = since.map(|since| self.candidates(since)).unwrap_or_default();
         let first = candidates.into_iter().find(|at| !self.is_reset(*at)).unwrap_or(0);
+        let mut add_damage = |found| {
+            if !damage.contains(&found) {
+                damage.push(found);
+            }
+        };
         let starts = self.starts.iter().skip(first);
-        let mut damage = Vec::from_iter(starts.filter_map(|start| start.head.clone().err()));
-        let (mut spans, mut visited) = (Spans::default(), Position::default());
+        starts.filter_map(|start| start.head.clone().err()).for_each(&mut add_damage);
         let mut next = (first..self.starts.len()).find(|at| self.starts[*at].head.is_ok());
         while let Some(start) = next {
             let step: &mut Step<'_> = &mut |replay, due| {
@@ -250,22 +295,20 @@ impl Timeline {
                     spans.add(replay.stamp(), due.map(|(at, _)| at));
                 }
                 // A run may begin before the entry at which the last one has ended.
-                let Some((at, Some(changes))) = due.filter(|(at, _)| *at > visited) else {
+                let Some((at, Some(changes))) = due.filter(|(at, _)| *at > *visited) else {
                     return ControlFlow::Continue(());
                 };
-                visited = at;
+                *visited = at;
                 visit(CommittedEntry { stamp: Stamp::new(at, Stamp::time_of(changes)), changes })
             };
             let (replay, end) =
                 self.run(disk, start, Run::new(None, &mut |_| {}, step), progress)?;
             next = self.start_after(start, &replay, &end);
-            if let End::Broken(_, Some(found)) = end
-                && !damage.contains(&found)
-            {
-                damage.push(found);
+            if let End::Broken(_, Some(found)) = end {
+                add_damage(found);
             }
         }
-        Ok(Walked { spans: spans.all, damage })
+        Ok(())
     }
 
     /// Passes to `visit` the changes that build the state before a point: the keys of a snapshot, and then the

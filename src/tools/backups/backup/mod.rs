@@ -27,6 +27,7 @@ pub(crate) mod sources;
 pub(crate) mod verify;
 
 use std::{
+    cell::Cell,
     io::{self, Write as _},
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
@@ -51,7 +52,7 @@ use tool::{
 };
 
 pub(crate) use accounts::{Accounts, EVENTS, account_entry, listed_users};
-use archive::Archive;
+use archive::{Archive, read_despite_retention};
 use directory::{DirectoryScan, Item, read_directory};
 use file::Visit;
 pub(crate) use file::{BackupFile, Contents};
@@ -102,7 +103,15 @@ impl Origin<'_> {
 impl Backup<'_> {
     /// Writes the backup file and prints a report.
     pub fn run(self) -> Result<(), Failure> {
-        let (begun, mut contents) = (Instant::now(), Contents::default());
+        let (begun, is_writing) = (Instant::now(), Cell::new(false));
+        let history = self.dir.as_deref().filter(|_| self.before.is_some());
+        let has_failed = |outcome: &Result<_, _>| outcome.is_err() && !is_writing.get();
+        read_despite_retention(history, || self.attempt(begun, &is_writing), has_failed)
+    }
+
+    /// Sets `is_writing` before the first byte is written, from when on the attempt can't be repeated.
+    fn attempt(&self, begun: Instant, is_writing: &Cell<bool>) -> Result<(), Failure> {
+        let mut contents = Contents::default();
         let mut output = OutputFile::create(&self.file)?;
         let failed = |error| output.failure(&error);
         let (begun_ms, mut skipped) = (now_ms(), Vec::new());
@@ -122,13 +131,14 @@ impl Backup<'_> {
             Origin::Directory(_, copied) => (None, None, Some(copied.1.verified.last.0)),
             Origin::Past(past) => (past.time_ms(), Some(past.json()), None),
         };
+        let (parents, accounts) = (lineage::encode(&replaced), self.accounts(&origin)?);
+        is_writing.set(true);
         let writer = Writer::of_part(&output.file, time_ms.unwrap_or(begun_ms), encoded.as_deref());
         let mut writer = writer.map_err(failed)?;
         let mut push = |entry: Entry<'_>| {
             contents.record_entry(entry)?;
             writer.push(entry)
         };
-        let (parents, accounts) = (lineage::encode(&replaced), self.accounts(&origin)?);
         let first = (!replaced.is_empty())
             .then(|| account_entry(lineage::KEY, parents.as_bytes(), begun_ms));
         let users = accounts.iter().flat_map(|all| all.entries(begun_ms));

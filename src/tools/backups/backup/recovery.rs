@@ -122,6 +122,23 @@ pub(crate) fn recover<'a>(
     before: &Before,
     folder: &'a Path,
 ) -> Attempt<'a, Vec<Miss>> {
+    let mut recovery = recover_from_any(group, before, folder)?;
+    // A checkpoint may have replaced the files that had the end when it was looked up.
+    let is_overtaken = |miss: &Miss| miss.kind == MissKind::Outside && *before == Before::End;
+    for _ in 0..REREADS_MAX {
+        if !recovery.as_ref().is_err_and(|misses| misses.iter().any(is_overtaken)) {
+            break;
+        }
+        recovery = recover_from_any(group, before, folder)?;
+    }
+    Ok(recovery)
+}
+
+fn recover_from_any<'a>(
+    group: &'a Group,
+    before: &Before,
+    folder: &'a Path,
+) -> Attempt<'a, Vec<Miss>> {
     let (mut candidates, mut misses) = (Vec::new(), Vec::new());
     for source in &group.sources {
         match before {
@@ -189,6 +206,8 @@ fn recover_from<'a>(source: &'a Source, point: Point, folder: &'a Path) -> Attem
             Ok(recovered) => {
                 return Ok(Ok(Recovery { replayer, recovered, slots: timeline.slots(), source }));
             }
+            // Another checkpoint may lead to the point too. If none does, the next reading says what is left.
+            Err(error @ HistoryError::GivenUp(_)) => (Miss::of(source, &error), true),
             Err(error) => {
                 let mut miss = Miss::of(source, &error);
                 let HistoryError::Outside(spans) = &error else { return Ok(Err(miss)) };

@@ -42,7 +42,7 @@ impl Verify {
     pub fn run(self) -> Result<(), Failure> {
         if Archive::has_root_at(&self.path)? {
             let wanted = Wanted { cluster: self.cluster, ..Wanted::default() };
-            return Archive::open(&self.path)?.verify(wanted, self.json);
+            return Archive::verify(&self.path, wanted, self.json);
         }
         if self.cluster.is_some() {
             return Err(Failure::refused("--cluster needs a whole archive"));

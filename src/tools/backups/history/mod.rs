@@ -21,7 +21,10 @@ use tool::{
     strict,
 };
 
-use crate::backup::sources::{self, Group, with_advice};
+use crate::backup::{
+    archive::read_despite_retention,
+    sources::{self, Group, with_advice},
+};
 use commands::Place;
 use events::{Detector, Event};
 use filter::Filter;
@@ -70,9 +73,6 @@ fn coordinates(stamp: Stamp, point: Point) -> (u64, u64) {
 
 impl History<'_> {
     pub fn run(self) -> Result<(), Failure> {
-        let mut skipped = Vec::new();
-        let groups =
-            sources::find(self.dir.as_deref(), self.from.as_deref(), self.login, &mut skipped)?;
         let filter = Filter {
             patterns: self.pattern.as_slice(),
             excluded: &[],
@@ -81,8 +81,7 @@ impl History<'_> {
         };
         let query =
             Query { filter: &filter, since: self.since, until: self.until, limit: self.limit };
-        query.check(&groups)?;
-        let report = query.read(&groups, &|_| true);
+        let (groups, report, mut skipped) = self.read(&query)?;
         let coverages = || report.shards.iter().map(|(_, coverage)| coverage);
         let failures = Vec::from_iter(coverages().flat_map(|of| of.failures.iter().cloned()));
         let is_unread = |of: &Coverage| of.spans.is_empty() && !of.failures.is_empty();
@@ -120,6 +119,23 @@ impl History<'_> {
             }
             strict::check(self.strict, skipped.into_iter().chain(failures))
         }
+    }
+
+    /// Returns the copies of the history, their events, and the copies that were skipped.
+    fn read(&self, query: &Query<'_>) -> Result<(Vec<Group>, Report, Vec<String>), Failure> {
+        let (dir, from) = (self.dir.as_deref(), self.from.as_deref());
+        let read = || {
+            let mut skipped = Vec::new();
+            let groups = sources::find(dir, from, self.login, &mut skipped)?;
+            query.check(&groups)?;
+            let report = query.read(&groups, &|_| true);
+            Ok((groups, report, skipped))
+        };
+        read_despite_retention(dir, read, |read: &Result<(_, Report, Vec<_>), _>| {
+            let Ok((_, report, skipped)) = read else { return true };
+            let is_whole = |of: &Coverage| of.damage.is_empty() && of.failures.is_empty();
+            !skipped.is_empty() || !report.shards.iter().all(|(_, coverage)| is_whole(coverage))
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::{path::Path, time::Instant};
 
 use base::members::ClusterIdentity;
 use client::{BUSY_TIMEOUT, Remote, Targets};
-use node::lineage;
+use node::{backup::Point, lineage};
 use serde_json::json;
 use tool::{
     Failure,
@@ -16,8 +16,8 @@ use super::{
     Restore, Selection, nothing_restored, print_next_steps, successor::Successor, users::UserPlan,
 };
 use crate::backup::{
-    Before,
-    archive::{Archive, Plan, Wanted},
+    BackupFile, Before,
+    archive::{Archive, Plan, Wanted, read_despite_retention},
 };
 
 impl Restore<'_> {
@@ -37,20 +37,36 @@ impl Restore<'_> {
         // An archive always has the users, so they go with all keys, but not with a few.
         let is_whole = self.selection == Selection::all() && !self.only_users;
         self.with_users |= self.to.is_some() && is_whole && !self.missing_only && !self.skip_users;
-        let archive = Archive::open(&self.file).map_err(nothing_restored)?;
-        let explain = |failure| nothing_restored(archive.check_store().err().unwrap_or(failure));
         let wanted = Wanted {
             cluster: self.cluster,
             target: self.archiving_target()?,
             fills_target: is_whole && before.is_none(),
             ..Wanted::default()
         };
+        let read = || self.read_archive(wanted, before, begun);
+        let Some((backup, successor)) =
+            read_despite_retention(Some(&self.file), read, Result::is_err)?
+        else {
+            return Ok(());
+        };
+        self.write(&backup, successor.filter(|_| is_whole).as_ref(), begun)
+    }
+
+    /// Fills the directory of `--data`, or else returns a temporary backup, and how it continues another cluster.
+    fn read_archive(
+        &self,
+        wanted: Wanted,
+        before: Option<Point>,
+        begun: Instant,
+    ) -> Result<Option<(BackupFile, Option<Successor>)>, Failure> {
+        let archive = Archive::open(&self.file).map_err(nothing_restored)?;
+        let explain = |failure| nothing_restored(archive.check_store().err().unwrap_or(failure));
         let mut plan = Plan::new(&archive, wanted, before, !self.skip_users).map_err(explain)?;
         let part = archive.named_shard().filter(|_| self.data.is_none());
         archive.check_store()?;
         self.shard.or(part).into_iter().try_for_each(|shard| plan.keep_shard(shard))?;
         if let Some(data) = self.data.as_deref().filter(|_| !self.dry_run) {
-            return self.fill_from_archive(&mut plan, data, begun).map_err(explain);
+            return self.fill_from_archive(&mut plan, data, begun).map(|()| None).map_err(explain);
         }
         let mut backup = plan.write_backup().map_err(explain)?;
         backup.header.shard_state = plan.kept_shard().filter(|_| part.is_some()).cloned();
@@ -58,10 +74,8 @@ impl Restore<'_> {
         if !self.json && self.rdb.as_deref() != Some(Path::new(STDIO)) {
             print(format_args!("{plan}"));
         }
-        let parents = plan.parents();
-        let target =
-            wanted.target.filter(|target| is_whole && part.is_none() && !plan.is_of(*target));
-        self.write(&backup, target.map(|identity| Successor { identity, parents }).as_ref(), begun)
+        let target = wanted.target.filter(|target| part.is_none() && !plan.is_of(*target));
+        Ok(Some((backup, target.map(|identity| Successor { identity, parents: plan.parents() }))))
     }
 
     /// Returns the identity of the cluster at `--to`, if that has an archive.

@@ -5,7 +5,7 @@ use base::{
     record::{Db, Record as Key, Version},
 };
 use data::store::strong::{StrongDb, Tables};
-use log::{Appender, CheckpointWriter, Mode, kept};
+use log::{Appender, CheckpointWriter, Fetch, Fetched, Mode, kept};
 use memory_disk::MemoryDisk;
 use raft::{Index, Payload, Promise, Record, Snapshot, Term};
 
@@ -301,4 +301,121 @@ fn a_file_may_be_renamed_or_removed_after_it_was_listed() {
     directory.disk.remove(&name).expect("it is there");
     let removed = directory.keys(&timeline, Point::Position(3), 0);
     assert_eq!(removed, Err(HistoryError::GivenUp(Kind::Segment.name(Seq(1)))));
+}
+
+/// A disk whose node changes the directory just before one of the reader's operations.
+struct Racing<F> {
+    directory: Directory,
+    /// The number of operations until then.
+    countdown: usize,
+    change: Option<F>,
+}
+
+impl<F: FnOnce(&mut Directory)> Racing<F> {
+    fn disk(&mut self) -> &mut MemoryDisk {
+        if let Some(change) = self.change.take_if(|_| self.countdown == 0) {
+            change(&mut self.directory);
+        }
+        self.countdown = self.countdown.saturating_sub(1);
+        &mut self.directory.disk
+    }
+
+    fn fetch(&mut self, name: &str, offset: u64, size: usize) -> Result<(u64, Vec<u8>), DiskError> {
+        match (Fetch::Part { name: name.to_owned(), offset, size }).run(self.disk())? {
+            Fetched::Part { file_size, bytes } => Ok((file_size, bytes)),
+            Fetched::Names(_) => unreachable!("a part was asked for"),
+        }
+    }
+}
+
+/// Like the tools, this keeps no file open.
+impl<F: FnOnce(&mut Directory)> Disk for Racing<F> {
+    type File = String;
+
+    fn names(&mut self) -> Result<Vec<String>, DiskError> {
+        self.disk().names()
+    }
+
+    fn open(&mut self, name: &str) -> Result<String, DiskError> {
+        self.fetch(name, 0, 0).map(|_| name.to_owned())
+    }
+
+    fn size(&mut self, file: &String) -> Result<u64, DiskError> {
+        Ok(self.fetch(file, 0, 0)?.0)
+    }
+
+    fn read(&mut self, file: &String, offset: u64, into: &mut [u8]) -> Result<usize, DiskError> {
+        let (_, bytes) = self.fetch(file, offset, into.len())?;
+        into[..bytes.len()].copy_from_slice(&bytes);
+        Ok(bytes.len())
+    }
+
+    fn create(&mut self, _: &str) -> Result<String, DiskError> {
+        unreachable!("a reader changes nothing")
+    }
+
+    fn write(&mut self, _: &String, _: u64, _: &[u8]) -> Result<(), DiskError> {
+        unreachable!("a reader changes nothing")
+    }
+
+    fn truncate(&mut self, _: &String, _: u64) -> Result<(), DiskError> {
+        unreachable!("a reader changes nothing")
+    }
+
+    fn sync(&mut self, _: &String) -> Result<(), DiskError> {
+        unreachable!("a reader changes nothing")
+    }
+
+    fn rename(&mut self, _: &str, _: &str) -> Result<(), DiskError> {
+        unreachable!("a reader changes nothing")
+    }
+
+    fn remove(&mut self, _: &str) -> Result<(), DiskError> {
+        unreachable!("a reader changes nothing")
+    }
+
+    fn sync_names(&mut self) -> Result<(), DiskError> {
+        unreachable!("a reader changes nothing")
+    }
+}
+
+#[test]
+fn a_walk_reaches_the_end_whenever_a_checkpoint_removes_files() {
+    // The node keeps the generations from this entry on.
+    for (removed, kept_from) in [(1, 4), (2, 5), (3, 7)] {
+        for countdown in 0..1000 {
+            let mut directory = Directory::new();
+            directory.checkpoint(at(1, 3), "ab", 30, &[]);
+            directory.log(&[data(at(1, 3), 1, "c", 40), Record::Commit(at(1, 4))]);
+            directory.checkpoint(at(1, 4), "abc", 40, &[]);
+            directory.log(&[data(at(1, 4), 1, "d", 50), data(at(1, 5), 1, "e", 60)]);
+            directory.log(&[Record::Commit(at(1, 6))]);
+            let change = Some(|directory: &mut Directory| {
+                directory.checkpoint(at(1, 6), "abcde", 60, &[]);
+                for _ in 0..removed {
+                    assert_eq!(kept::give_up_oldest(&mut directory.disk), Ok(true));
+                }
+            });
+            let (mut disk, mut indexes) = (Racing { directory, countdown, change }, Vec::new());
+            let mut visit = |entry: CommittedEntry<'_>| {
+                indexes.push(entry.stamp.index);
+                ControlFlow::Continue(())
+            };
+            let walked = Timeline::open(&mut disk)
+                .and_then(|timeline| timeline.walk(&mut disk, None, &mut visit, &mut |_| {}));
+            let case = format!("{removed} removed before operation {countdown}: {walked:?}");
+            let Walked { spans, damage } = walked.expect(&case);
+            let last = &spans.last().expect(&case).positions;
+            assert!(damage.is_empty() && *last.start() <= kept_from && *last.end() == 7, "{case}");
+            assert!(indexes.is_sorted_by(|one, next| one < next), "{case}: {indexes:?}");
+            // A span claims only entries that were passed on.
+            let mut claimed =
+                spans.iter().flat_map(|it| *it.positions.start()..*it.positions.end());
+            assert!(claimed.all(|index| indexes.contains(&index)), "{case}: {indexes:?}");
+            if disk.change.is_some() {
+                assert!(countdown > 20 && indexes == [1, 2, 3, 4, 5, 6], "{case}");
+                break;
+            }
+        }
+    }
 }

@@ -7,6 +7,7 @@
 //! | `choice` | which of several clusters is meant |
 //! | `plan` | the point at which each shard is taken |
 //! | `merged`, `checkpoint` | the recovered data as the entries of a backup, and as a data directory |
+//! | `retention` | the repetition of a reading during which old files were removed |
 //! | `verify` | the check of all files |
 //! | `empty_node` | what a starting node does about its archive |
 //! | `owners` | whether a node may write there |
@@ -21,6 +22,7 @@ mod empty_node;
 mod merged;
 mod owners;
 mod plan;
+mod retention;
 mod verify;
 
 use std::{collections::BTreeMap, fs, io::ErrorKind, path::Path, time::Duration};
@@ -36,6 +38,7 @@ use cluster::Cluster;
 use copy::LogCopy;
 pub use empty_node::{Founder, NodeArchive};
 pub(crate) use plan::Plan;
+pub(crate) use retention::read_despite_retention;
 
 /// The pause before a node tries an archive again that it could not list.
 const ARCHIVE_PAUSE: Duration = Duration::from_secs(2);

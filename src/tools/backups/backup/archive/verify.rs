@@ -1,6 +1,6 @@
 //! `quorate verify ARCHIVE`: reads every file of every copy, and then replays what a restore would take.
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, path::Path};
 
 use log::Entry;
 use node::backup::Span;
@@ -10,14 +10,23 @@ use tool::{Failure, Progress, output::print};
 use super::{
     Archive, Plan, Wanted,
     copy::{describe, list, named},
+    retention::{ATTEMPTS_MAX, oldest_files, read_despite_retention},
 };
 use crate::{backup::source::Source, points};
 
-/// How often a copy is checked if its node keeps removing old files.
-const ATTEMPTS_MAX: usize = 5;
+/// The report of a check, and its result.
+type Checked = (String, Result<(), Failure>);
 
 impl Archive {
-    pub(crate) fn verify(&self, wanted: Wanted, json: bool) -> Result<(), Failure> {
+    pub(crate) fn verify(path: &Path, wanted: Wanted, json: bool) -> Result<(), Failure> {
+        let check = || Self::open(path)?.check_all(wanted, json);
+        let has_failed = |checked: &_| !matches!(checked, Ok((_, Ok(()))));
+        let (report, result) = read_despite_retention(Some(path), check, has_failed)?;
+        print(format_args!("{report}"));
+        result
+    }
+
+    fn check_all(&self, wanted: Wanted, json: bool) -> Result<Checked, Failure> {
         let (mut found, mut copies) = (self.unreadable.clone(), Vec::new());
         let mut text = format!("archive     {}\n", self.name);
         for cluster in &self.clusters {
@@ -45,14 +54,14 @@ impl Archive {
                 "faults": found.len(), "findings": Json::from_iter(found.iter().map(|it| json!({ "fault": it }))),
                 "last_entries": plan.as_ref().ok().map(Plan::json),
             });
-            print(format_args!("{report}\n"));
+            text = format!("{report}\n");
         } else {
             text.extend(found.iter().map(|why| format!("found       {why}\n")));
             text.extend(plan.iter().map(|plan| format!("restores    {plan}")));
             let result = if found.is_empty() && plan.is_ok() { "result      intact\n" } else { "" };
-            print(format_args!("{text}{result}"));
+            text += result;
         }
-        match found.first() {
+        let result = match found.first() {
             Some(first) => Err(Failure::Refused(format!(
                 "{} is not intact: {} found, such as {first}\nIf the cluster still runs, take a backup, and restart \
                  its nodes in turn with another --archive. Otherwise try `quorate restore`, if needed with \
@@ -61,7 +70,8 @@ impl Archive {
                 found.len()
             ))),
             None => plan.map(drop),
-        }
+        };
+        Ok((text, result))
     }
 
     fn rehearse(&self, wanted: Wanted) -> Result<Plan<'_>, Failure> {
@@ -78,17 +88,13 @@ impl Archive {
 
 /// Repeats [`check`] if the node has removed old files meanwhile, because that looks like damage.
 fn check_until_stable(source: &Source, found: &mut Vec<String>) -> Result<Vec<Span>, Failure> {
-    let oldest_files = || {
-        let (_, listing) = list(source).ok()?;
-        Some((listing.origins().first().copied(), listing.segments().first().copied()))
-    };
     for _ in 0..ATTEMPTS_MAX {
-        let (before, mut damage) = (oldest_files(), Vec::new());
+        let (before, mut damage) = (oldest_files(source), Vec::new());
         let spans = check(source, &mut damage).unwrap_or_else(|why| {
             damage.push(why);
             Vec::new()
         });
-        if damage.is_empty() || oldest_files() == before {
+        if damage.is_empty() || oldest_files(source) == before {
             found.append(&mut damage);
             return Ok(spans);
         }
