@@ -23,9 +23,11 @@ Examples:
   quorate undo localhost:9000 --all --since '10m ago'       bring back all keys deleted since
 
 It lists flushes, SWAPDB, mass deletions and deleted large collections. If a program is still
-deleting keys, stop it first. Keys that clients have written since are left as they are, and named.
-A DEL of a missing key leaves no trace, so that key comes back. Nothing is merged. After an
-interruption, run the same command again.
+deleting keys, stop it first. A DEL of a missing key leaves no trace, so that key comes back. After
+an interruption, run the same command again.
+
+Nothing is merged: keys that clients have written since are left as they are, and named. If they
+may lack their old content, the exit code is 1, and the command that gets it is printed.
 
 If similar changes surround the event, as in a deletion in batches, only the event is undone. The
 exit code is then 1, and the command for the rest is printed.
@@ -104,7 +106,7 @@ pub(crate) struct UndoFlags {
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = limit())]
     limit: u32,
 
-    /// Fail if keys were written or deleted since
+    /// Fail if any key was written or deleted since
     ///
     /// The other keys are still restored.
     #[arg(long)]

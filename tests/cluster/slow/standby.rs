@@ -292,7 +292,7 @@ fn a_password_that_the_standby_lacks_is_a_problem_until_its_files_have_it() {
     let shared = "acl-file = \"acl\"\nstandby-config = \"login.toml\"\npassword-file";
     let (mut source, near) = node_with(folder.path(), ports[0], &format!("{shared} = \"near\""));
     let settings = format!("{shared} = \"far\"\nstandby-of = [\"localhost:{}\"]", ports[0]);
-    let (mut standby, far) = node_with(folder.path(), ports[1], &settings);
+    let (standby, far) = node_with(folder.path(), ports[1], &settings);
     let status = |config: &str| quorate(&["status", "--json", "--config", config]).stdout;
     let wait_for_problem = |words: &str| {
         wait_until(words, || {

@@ -17,6 +17,23 @@ fn undo(nodes: &Nodes, flags: &[&str]) -> Json {
     json_of(&[&["undo", &address(nodes), "--yes"], flags].concat())
 }
 
+/// Runs an undo that must report keys without their old content. Returns its report and its error.
+fn undo_incomplete(nodes: &Nodes, flags: &[&str]) -> (Json, String) {
+    let outcome = quorate(&[&["undo", &address(nodes), "--yes", "--json"], flags].concat());
+    expect_refusal(&outcome, 1, &["is not back", "--into-db"]);
+    (serde_json::from_str(&outcome.stdout).expect("JSON"), outcome.stderr)
+}
+
+/// Runs the commands that an error advises.
+fn follow_advice(error: &str) {
+    for line in error.lines().filter_map(|line| line.trim().strip_prefix("quorate undo")) {
+        let script = format!("\"$0\" undo {line}");
+        let shell =
+            Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_quorate")]).output();
+        assert!(shell.as_ref().is_ok_and(|it| it.status.success()), "{line}: {shell:?}");
+    }
+}
+
 fn latest_event(nodes: &Nodes) -> String {
     undo(nodes, &["--dry-run"])["event"]["name"].as_str().expect("a name").to_owned()
 }
@@ -73,7 +90,7 @@ fn a_deletion_in_batches_is_no_success_until_all_are_undone() {
     assert_eq!(numbers, [130, 172]);
     check(&mut client, &[("DEL lock", "1")]);
     let flags = Vec::from_iter(advice.split_whitespace());
-    assert_eq!(counts(&undo(&nodes, &flags)), [172, 130, 1, 0]);
+    assert_eq!(counts(&undo_incomplete(&nodes, &flags).0), [172, 130, 1, 0]);
     assert_eq!(counts(&undo(&nodes, &["--event", &event])), [0, 130, 0, 0]);
     check(
         &mut client,
@@ -81,7 +98,7 @@ fn a_deletion_in_batches_is_no_success_until_all_are_undone() {
     );
     // Without --until, a key that came back and was deleted again stays deleted.
     assert_eq!(
-        counts(&undo(&nodes, &[&flags[..3], &["--match", "user:*"]].concat())),
+        counts(&undo_incomplete(&nodes, &[&flags[..3], &["--match", "user:*"]].concat()).0),
         [1, 301, 1, 1]
     );
 }
@@ -137,6 +154,100 @@ fn a_deletion_that_is_no_event_is_undone_by_its_period() {
     }
 }
 
+/// For each type a key, a write with `#` for a number, and a read with its reply after the writes of 1, 2 and 3.
+const TYPES: [(&str, &str, &str, &str); 11] = [
+    ("counter", "INCRBY counter #", "GET counter", "6"),
+    ("text", "APPEND text #", "GET text", "123"),
+    ("bits", "SETBIT bits # 1", "BITCOUNT bits", "3"),
+    ("visitors", "PFADD visitors #", "PFCOUNT visitors", "3"),
+    ("tags*", "SADD tags* #", "SCARD tags*", "3"),
+    ("hash", "HSET hash # v", "HLEN hash", "3"),
+    ("ranks", "ZADD ranks # #", "ZCARD ranks", "3"),
+    ("list", "RPUSH list #", "LLEN list", "3"),
+    ("stream", "XADD stream #-0 f v", "XLEN stream", "3"),
+    ("json", "JSON.MERGE json $ '{\"#\":1}'", "JSON.OBJLEN json", "3"),
+    ("bloom", "BF.ADD bloom #", "BF.CARD bloom", "3"),
+];
+
+fn write_all_types(client: &mut Client, number: usize) {
+    for (_, write, ..) in TYPES {
+        let reply = client.ask(&write.replace('#', &number.to_string()));
+        assert!(!reply.starts_with("ERR"), "{write}: {reply}");
+    }
+}
+
+/// The exit code was 0, although a set had only the members that were added after the flush.
+#[test]
+fn keys_that_were_written_again_are_no_success_and_their_old_values_can_be_had() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    (1..=3).for_each(|number| write_all_types(&mut client, number));
+    check(&mut client, &[("RPUSH queue old", "1"), ("SET other v", "OK"), ("SELECT 4", "OK")]);
+    check(&mut client, &[("SADD far old", "1"), ("FLUSHALL", "OK"), ("SADD far new", "1")]);
+    check(&mut client, &[("SELECT 15", "OK"), ("SET used v", "OK"), ("SELECT 0", "OK")]);
+    write_all_types(&mut client, 4);
+    check(&mut client, &[("RPUSH queue new", "1"), ("LPOP queue", "new")]);
+    assert!(undo(&nodes, &["--dry-run"])["notes"].to_string().contains("13 keys is not back"));
+    assert!(undo_incomplete(&nodes, &["--limit", "2"]).1.contains("--limit 13 names all"));
+    let (report, error) = undo_incomplete(&nodes, &[]);
+    assert_eq!(counts(&report), [0, 1, 12, 1]);
+    follow_advice(&error);
+    check(&mut client, &[("SCARD tags*", "1"), ("SELECT 13", "OK"), ("SISMEMBER far old", "1")]);
+    check(&mut client, &[("SELECT 14", "OK"), ("DBSIZE", "12"), ("LINDEX queue 0", "old")]);
+    for (key, _, read, old) in TYPES {
+        assert!(error.contains(&format!("\"{key}\" (db 0)")), "{key}: {error}");
+        check(&mut client, &[(read, old)]);
+    }
+
+    let page = include_str!("../../../docs/operate/disasters.md");
+    let merge =
+        page.lines().skip_while(|line| *line != "SELECT 15").take_while(|line| *line != "```");
+    merge.for_each(|line| drop(client.ask(&line.replace("15", "14").replace("tags", "tags*"))));
+    check(&mut client, &[("SCARD tags*", "4")]);
+    assert_eq!(counts(&undo(&nodes, &["--match", "tags*"])), [0, 0, 1, 0]);
+}
+
+#[test]
+fn keys_that_were_written_after_they_came_back_lack_nothing() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    (1..=3).for_each(|number| write_all_types(&mut client, number));
+    fill(&mut client, "RPUSH", "medium", "i", 2000);
+    fill(&mut client, "RPUSH", "large", "string.rep('j', 1000)", 2000);
+    check(&mut client, &[("HSET job state new", "1"), ("FLUSHALL", "OK")]);
+    let event = latest_event(&nodes);
+    assert_eq!(counts(&undo(&nodes, &[])), [14, 0, 0, 0]);
+    write_all_types(&mut client, 4);
+    check(&mut client, &[("DEL job", "1"), ("LPOP medium", "1"), ("RPUSH large v", "2001")]);
+    assert_eq!(counts(&undo(&nodes, &["--event", &event])), [0, 0, 13, 1]);
+}
+
+/// The tools failed with "the node has removed … meanwhile", although they needed nothing from that file.
+#[test]
+fn the_tools_go_on_while_old_files_are_removed() {
+    let nodes = Nodes::start_with(1, &["--keep-history", "0"]);
+    let (mut client, node) = (nodes.client(0), address(&nodes));
+    fill(&mut client, "RPUSH", "ballast", "string.rep('j', 1000)", 2000);
+    let directory = nodes.directory(0).to_string_lossy().into_owned();
+    thread::scope(|scope| {
+        let tools = scope.spawn(|| {
+            for round in 0..6 {
+                let file = nodes.data.path().join(format!("{round}.backup"));
+                let (file, dir) = (&*file.to_string_lossy(), directory.as_str());
+                let place: &[&str] = if round % 2 == 0 { &["--from", &node] } else { &[dir] };
+                run(&[&["history"], place].concat());
+                run(&[&["backup", "--before", "end", "--with-users"], place, &[file]].concat());
+                run(&["verify", dir]);
+                expect_refusal(&quorate(&["undo", &node, "--yes"]), 2, &["no flush"]);
+            }
+        });
+        while !tools.is_finished() {
+            check(&mut client, &[("SET k v", "OK"), ("SAVE", "OK")]);
+            thread::sleep(Duration::from_millis(150));
+        }
+    });
+}
+
 #[test]
 fn a_del_of_a_missing_key_does_not_keep_it_from_coming_back() {
     let nodes = Nodes::start(1);
@@ -158,7 +269,7 @@ fn keys_that_a_demotion_has_replaced_come_back_on_request() {
     check(&mut nodes.client(0), &[("DEL b", "1")]);
     expect_refusal(&quorate(&["undo", &node, "--yes"]), 2, &["--event"]);
     let event = listed(&["--from", &node], 2)["events"][0]["position"].to_string();
-    assert_eq!(counts(&undo(&nodes, &["--event", &event])), [2, 0, 1, 1]);
+    assert_eq!(counts(&undo_incomplete(&nodes, &["--event", &event]).0), [2, 0, 1, 1]);
     check(&mut nodes.client(0), &[("GET a", "new"), ("GET c", "old"), ("DBSIZE", "2")]);
 }
 
@@ -176,11 +287,11 @@ fn a_flush_is_undone_except_for_what_clients_have_done_since() {
     check(&mut client, &[("DBSIZE", "1")]);
 
     nodes.kill(if nodes.leader() == 1 { 2 } else { 1 });
-    let report = undo(&nodes, &[]);
+    let (report, _) = undo_incomplete(&nodes, &[]);
     assert_eq!(counts(&report), [48, 0, 1, 1]);
     assert_eq!(report["keys"]["deleted_since"], json!([{ "db": 0, "key": "k1" }]));
     check(&mut client, &[("GET k0", "new"), ("PEXPIRETIME k2", "99999999999999"), ("DEL k2", "1")]);
-    assert_eq!(counts(&undo(&nodes, &[])), [0, 47, 1, 2]);
+    assert_eq!(counts(&undo_incomplete(&nodes, &[]).0), [0, 47, 1, 2]);
     check(&mut client, &[("EXISTS k1 k2", "0")]);
     assert_ne!(quorate(&["undo", &node, "--yes", "--strict"]).code, Some(0));
     assert_eq!(counts(&undo(&nodes, &["--overwrite"])), [3, 47, 0, 0]);
@@ -242,7 +353,7 @@ fn an_undo_does_not_take_its_own_write_for_the_mistake() {
     }
     let events = undo(&nodes, &flags)["events"].clone();
     let earlier = [&flags[..], &["--event", events[1]["name"].as_str().unwrap()]].concat();
-    assert_eq!(counts(&undo(&nodes, &earlier)), [0, 0, 1, 0]);
+    assert_eq!(counts(&undo_incomplete(&nodes, &earlier).0), [0, 0, 1, 0]);
     check(&mut client, &[("GET balance", "7")]);
 }
 
@@ -316,7 +427,7 @@ fn a_run_that_is_killed_within_a_collection_can_be_repeated() {
         });
         assert!(["0", "20000"].contains(&client.ask("LLEN jobs").as_str()));
         let length = if is_written { client.ask("RPUSH jobs new") } else { "20000".to_owned() };
-        let report = undo(&nodes, &[]);
+        let report = if is_written { undo_incomplete(&nodes, &[]).0 } else { undo(&nodes, &[]) };
         assert_eq!(
             [&report["event"]["key"], &report["written_since"]],
             [&json!("jobs"), &json!(u8::from(is_written))]

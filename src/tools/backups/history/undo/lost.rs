@@ -204,19 +204,10 @@ impl Lost {
     ) -> Result<(), Failure> {
         self.ids.sort_unstable();
         self.are_used = vec![false; self.ids.len()];
-        for (log, (group, listed)) in groups.iter().enumerate() {
+        for (log, history) in groups.iter().copied().enumerate() {
             let mut fates = vec![Fate::Missing; self.ids.len()];
-            let window = windows.iter().rfind(|window| window.log == log);
-            let since =
-                window.map_or(Point::Time(first_ms), |window| Point::Position(window.first));
-            listed.walk_to_present(group, since, &mut |entry| {
-                let stamp = entry.stamp;
-                if window
-                    .map_or_else(|| time_of(stamp) < first_ms, |window| stamp.index < window.first)
-                {
-                    return;
-                }
-                self.follow(&entry, window, &mut fates);
+            walk_since((log, history), windows, first_ms, &mut |entry, window| {
+                self.follow(entry, window, &mut fates);
             })?;
             self.are_used
                 .iter_mut()
@@ -285,6 +276,23 @@ impl Lost {
         let is_used = *self.are_used.get(self.ids.binary_search(&KeyId::of(db, &key)).ok()?)?;
         Some(LostKey { db, key, value: load(fields.rest()?)?, expires_at_ms, version, is_used })
     }
+}
+
+/// Passes the entries of one log from the incident on to `visit`, with the incident's window in that log.
+pub(super) fn walk_since(
+    (log, (group, listed)): (usize, (&Group, &Coverage)),
+    windows: &[Window],
+    first_ms: u64,
+    visit: &mut dyn FnMut(&CommittedEntry<'_>, Option<&Window>),
+) -> Result<(), Failure> {
+    let window = windows.iter().rfind(|window| window.log == log);
+    let since = window.map_or(Point::Time(first_ms), |window| Point::Position(window.first));
+    listed.walk_to_present(group, since, &mut |entry| {
+        let stamp = entry.stamp;
+        if window.map_or_else(|| time_of(stamp) >= first_ms, |window| stamp.index >= window.first) {
+            visit(&entry, window);
+        }
+    })
 }
 
 /// Decodes a payload of DUMP.

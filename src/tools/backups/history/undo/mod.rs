@@ -7,6 +7,7 @@
 mod lost;
 mod outcome;
 mod period;
+mod rewritten;
 mod window;
 mod writer;
 
@@ -42,6 +43,7 @@ use super::{
 use crate::backup::sources::{self, Group};
 use lost::Lost;
 use outcome::{Outcome, Tallies};
+use rewritten::Rewritten;
 use window::Window;
 use writer::Writer;
 
@@ -98,6 +100,8 @@ struct Plan<'a> {
     notes: Vec<String>,
     /// Why the incident may be only a part of the mistake.
     rest: Option<String>,
+    /// Which keys lack their old content after the undo, and how to get it.
+    incomplete: Option<String>,
 }
 
 impl Undo<'_> {
@@ -141,10 +145,11 @@ impl Undo<'_> {
                 }
             }
             let left = session.carry_out(&mut plan, self.dry_run, listed)?;
-            return match plan.rest {
-                Some(rest) => Err(Failure::Remote(rest)),
-                None => strict::check(self.strict, left),
-            };
+            let undone = Vec::from_iter(plan.incomplete.into_iter().chain(plan.rest));
+            if undone.is_empty() {
+                return strict::check(self.strict, left);
+            }
+            return Err(Failure::Remote(undone.join("\nAlso, ")));
         }
     }
 
@@ -284,7 +289,15 @@ impl Session<'_> {
         for window in &windows {
             lost.add(window, &self.groups[window.log], filter)?;
         }
-        Ok(Plan { incident, windows, lost, tallies, notes: Vec::new(), rest: None })
+        Ok(Plan {
+            incident,
+            windows,
+            lost,
+            tallies,
+            notes: Vec::new(),
+            rest: None,
+            incomplete: None,
+        })
     }
 
     fn plan<'i>(&self, incident: &'i Incident<'i>) -> Result<Plan<'i>, Failure> {
@@ -396,30 +409,23 @@ impl Session<'_> {
             let verb = if is_preview { "Preview of undoing" } else { "Undoing" };
             print(format_args!("{verb} event {name}: {}\n", report::describe_incident(incident)));
         }
-        let tallies = if let What::Swap { dbs, .. } = incident.first().what {
+        let (tallies, rewritten) = if let What::Swap { dbs, .. } = incident.first().what {
             notes.push(self.swap_back(dbs, incident.is_swapped_back, is_preview)?);
-            plan.tallies.clone()
+            (plan.tallies.clone(), Rewritten::default())
         } else {
             self.write_back(plan, is_preview)?
         };
         let WrittenIndexes { created, mut kept } =
             self.create_indexes(plan, is_preview, &mut notes)?;
         let left = tallies.of(Outcome::WrittenSince) + tallies.of(Outcome::DeletedSince);
-        if left > 0 {
-            notes.push(
-                "To get the old values of the keys that are left, use --into-db or --overwrite."
-                    .to_owned(),
-            );
-        }
-        if tallies.of(Outcome::Restored) == 0 && plan.lost.count() > 0 && !self.filter.lists_changes
-        {
-            notes.push(format!("Not every mistake is listed. {SINGLE_KEYS}"));
-        }
-        if tallies.of(Outcome::Unrelated) > 0 {
-            notes.push(
-                "To include other keys that were deleted at the same time, name them with --match."
-                    .to_owned(),
-            );
+        notes.extend(self.advise(&tallies, plan));
+        let incomplete = self.describe_rewritten(plan, rewritten).unwrap_or_else(|why| {
+            Some(format!("keys that were written since may lack their old content: {why}"))
+        });
+        if is_preview {
+            notes.extend(incomplete.map(|text| format!("After this undo, {text}")));
+        } else {
+            plan.incomplete = incomplete;
         }
         if self.flags.json {
             let mut report = tallies.json();
@@ -440,6 +446,26 @@ impl Session<'_> {
             (left > 0).then(|| format!("clients have written or deleted {} since", keys(left))),
         );
         Ok(kept)
+    }
+
+    /// Returns the notes on how to get the keys that are left.
+    fn advise(&self, tallies: &Tallies, plan: &Plan<'_>) -> Vec<String> {
+        let mut notes = Vec::new();
+        if tallies.of(Outcome::WrittenSince) + tallies.of(Outcome::DeletedSince) > 0 {
+            let note =
+                "To get the old values of the keys that are left, use --into-db or --overwrite.";
+            notes.push(note.to_owned());
+        }
+        if tallies.of(Outcome::Restored) == 0 && plan.lost.count() > 0 && !self.filter.lists_changes
+        {
+            notes.push(format!("Not every mistake is listed. {SINGLE_KEYS}"));
+        }
+        if tallies.of(Outcome::Unrelated) > 0 {
+            let note =
+                "To include other keys that were deleted at the same time, name them with --match.";
+            notes.push(note.to_owned());
+        }
+        notes
     }
 
     fn create_indexes(
@@ -486,7 +512,11 @@ impl Session<'_> {
         ))
     }
 
-    fn write_back(&self, plan: &mut Plan<'_>, is_preview: bool) -> Result<Tallies, Failure> {
+    fn write_back(
+        &self,
+        plan: &mut Plan<'_>,
+        is_preview: bool,
+    ) -> Result<(Tallies, Rewritten), Failure> {
         plan.lost.trace(&self.histories(), &plan.windows, time_of(plan.incident.first().stamp))?;
         let mut loader = None;
         if !is_preview {
@@ -498,8 +528,8 @@ impl Session<'_> {
         }
         let (overwrites, marks_all, tallies) =
             (self.flags.overwrite, self.flags.changes, plan.tallies.clone());
-        Writer { remote: self.connect()?, loader, overwrites, marks_all, tallies }
-            .run(&mut plan.lost)
+        let (remote, rewritten) = (self.connect()?, Rewritten::default());
+        Writer { remote, loader, overwrites, marks_all, tallies, rewritten }.run(&mut plan.lost)
     }
 
     fn connect(&self) -> Result<Remote, Failure> {

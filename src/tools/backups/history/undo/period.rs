@@ -119,7 +119,7 @@ impl Session<'_> {
             return Ok(None);
         }
         let mut rest = self.recover(&near, &filter)?;
-        plan.tallies.take_similar(&self.write_back(&mut rest, true)?);
+        plan.tallies.take_similar(&self.write_back(&mut rest, true)?.0);
         let left = plan.tallies.of(Outcome::Similar);
         if left == 0 {
             return Ok(None);

@@ -21,6 +21,7 @@ use tool::{
 use super::{
     lost::{Lost, LostKey, load},
     outcome::{Outcome, Tallies},
+    rewritten::{Rewritten, includes},
 };
 
 /// A batch of keys ends once their values have this many bytes.
@@ -35,10 +36,11 @@ pub(super) struct Writer {
     /// Whether missing keys too are written in the way that the history lists as `restored`.
     pub(super) marks_all: bool,
     pub(super) tallies: Tallies,
+    pub(super) rewritten: Rewritten,
 }
 
 impl Writer {
-    pub(super) fn run(mut self, lost: &mut Lost) -> Result<Tallies, Failure> {
+    pub(super) fn run(mut self, lost: &mut Lost) -> Result<(Tallies, Rewritten), Failure> {
         let (mut batch, mut size) = (Vec::<LostKey>::new(), 0);
         let read = lost.each(&mut |key| {
             let is_elsewhere = batch.first().is_some_and(|first| first.db != key.db);
@@ -56,7 +58,7 @@ impl Writer {
             None => read?,
         }
         self.count_overtaken();
-        Ok(self.tallies)
+        Ok((self.tallies, self.rewritten))
     }
 
     /// Handles some keys of one database.
@@ -70,16 +72,26 @@ impl Writer {
             .filter(|(_, version)| **version != Reply::Null)
             .map(|(key, _)| key);
         let values = self.ask("DUMP", present.clone(), |key, reply| {
-            reply.text().and_then(load).is_some_and(|value| are_equal(&value, &key.value))
+            let Some(value) = reply.text().and_then(load) else { return (false, false) };
+            let is_equal = are_equal(&value, &key.value);
+            (is_equal, is_equal || includes(&value, &key.value))
         })?;
         let expiries = self.ask("PEXPIRETIME", present, |key, reply| {
             reply == Reply::Integer(key.expires_at_ms.map_or(-1, |at_ms| at_ms as i64))
         })?;
-        let mut are_same = values.into_iter().zip(expiries).map(|(value, expiry)| value && expiry);
+        let mut compared = values.into_iter().zip(expiries);
         for (key, version) in batch.iter().zip(&versions) {
-            let is_same = *version != Reply::Null && are_same.next() == Some(true);
+            let present = if *version == Reply::Null { None } else { compared.next() };
+            let ((is_equal, has_content), has_expiry) = present.unwrap_or_default();
+            let is_same = is_equal && has_expiry;
             let outcome =
                 if is_same { Outcome::AlreadyBack } else { self.decide(key, version.text()) };
+            // A collection also vanishes with its last element, but a string only if a client wants all of it gone.
+            if outcome == Outcome::WrittenSince && !has_content
+                || outcome == Outcome::DeletedSince && key.value.kind().is_some()
+            {
+                self.rewritten.add(key.db, &key.key, Some(&key.value));
+            }
             self.tallies.count(outcome, key.db, &key.key);
             self.write(key, outcome, version)?;
         }
@@ -123,6 +135,7 @@ impl Writer {
             && !loader.pipeline.replace(db, key, version, value, *expires_at_ms)?
         {
             self.tallies.on_overtaken(lost.db, key);
+            self.rewritten.add(lost.db, key, Some(value));
         }
         Ok(())
     }
@@ -132,6 +145,7 @@ impl Writer {
         for (db, key) in kept.map(std::mem::take).unwrap_or_default() {
             let db = db.number().parse().ok().and_then(StrongDb::new).unwrap_or_default();
             self.tallies.on_overtaken(db, &key);
+            self.rewritten.add(db, &key, None);
         }
     }
 
