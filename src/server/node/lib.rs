@@ -59,7 +59,7 @@ pub use crate::{
     },
     node::Node,
     numbering::StrongDatabases,
-    standby::{FeederTask, FeederWork},
+    standby::{FeederFailures, FeederTask, FeederWork},
 };
 pub use admin::cluster_problems::cluster_problems;
 pub use cluster::discovery;

@@ -3,7 +3,10 @@
 use std::fmt::Write as _;
 
 use super::{
-    cluster_problems::with_own, diagnosis::problems, leader::leader, shards::shard_report,
+    cluster_problems::with_own,
+    diagnosis::{for_weaker_keys, problems},
+    leader::leader,
+    shards::shard_report,
 };
 use crate::{
     Node,
