@@ -19,7 +19,7 @@ const WITH_LISTS: [&str; 6] = ["bench", "check", "members", "shards", "status", 
 /// The flags with which other subcommands take a list of addresses.
 const LIST_FLAGS: [&str; 6] = ["--at", "--from", "--host", "--to", "-h", "-u"];
 /// Flags that take a password. A password may end with a comma, which must not be taken for an unfinished list.
-const PASSWORD_FLAGS: [&str; 4] = ["--against-password", "--pass", "--password", "-a"];
+pub(super) const PASSWORD_FLAGS: [&str; 4] = ["--against-password", "--pass", "--password", "-a"];
 
 pub(super) fn normalize(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut normalized: Vec<OsString> = Vec::new();

@@ -13,6 +13,8 @@
 //! | [`shell`], [`bench`](mod@bench), [`check`] | `cli`, the benchmark, and the linearizability check |
 //! | [`login`] | the flags and variables for the crate [`client`]: address, login, TLS and timeout |
 //! | [`config_file`] | reading the file of `--config`, and advice for a redis.conf |
+//! | [`container`] | the address of the server in a container of the image |
+//! | [`hidden`] | removing passwords from the process list |
 //!
 //! Results go to stdout, errors and logs to stderr. A separate thread writes the logs; it drops lines rather than make
 //! a node wait.
@@ -25,8 +27,10 @@ mod check;
 mod compare;
 mod completions;
 mod config_file;
+mod container;
 mod durations;
 mod help;
+mod hidden;
 mod history;
 mod import;
 mod level;
@@ -168,11 +172,12 @@ fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
 
 /// Runs the command that the arguments name.
 pub(crate) fn run() -> Result<(), Failure> {
+    let given = hidden::command_line(|words| redis_server::RedisServer::of(words).is_some())?;
     os::exit_on_signals()?;
-    if let Some(server) = redis_server::RedisServer::of(&Vec::from_iter(std::env::args_os())) {
+    if let Some(server) = redis_server::RedisServer::of(&given) {
         return server.run();
     }
-    let arguments = arguments::normalize(std::env::args_os());
+    let arguments = arguments::normalize(given);
     run_command(&arguments).map_err(|failure| {
         let command = command_line();
         let Some(first) = arguments.get(1) else { return failure };

@@ -181,11 +181,35 @@ fn a_password_in_a_variable_never_leaves_the_server_open() {
         ] {
             fs::write(container.folder.path().join(name), text).expect("it is ours");
         }
-        let _server = container.start(variables, arguments);
+        let server = container.start(variables, arguments);
+        let shown = fs::read_to_string(format!("/proc/{}/cmdline", server.id()));
+        assert!(!shown.unwrap_or_default().contains('*'), "{variables} {arguments}");
         let mut client = Client::connect(container.port);
         assert!(client.ask("SET a 1").contains("NOAUTH"), "{variables} {arguments}");
         assert_eq!(client.ask("AUTH *"), "OK", "{variables} {arguments}");
     }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn subcommands_in_the_image_find_the_server_and_the_password_in_its_variables() {
+    let container = Container::new();
+    let image = "QUORATE_IN_IMAGE=yes QUORATE_PORT=9000";
+    let mut server = container.start(&format!("{image} REDIS_PASSWORD=sesame"), "");
+    private_file(container.folder.path(), "password", "sesame\n");
+    for tool in ["status", "top --once", "members", "cli SET a 1"] {
+        container.output(&format!("{image} REDIS_PASSWORD=sesame quorate {tool}"));
+    }
+    for login in ["REDISCLI_AUTH=sesame", "VALKEY_PASSWORD_FILE=password"] {
+        assert_eq!(container.output(&format!("{image} {login} quorate cli GET a")), "1\n");
+    }
+    // A server that is named may be another one, so it does not get the password.
+    for line in ["quorate status", "REDIS_PASSWORD=sesame quorate status $PORT"] {
+        let refused = container.run(&format!("{image} {line}"));
+        assert!(refused.stderr.contains("asks for a password"), "{line}: {}", refused.stderr);
+    }
+    server.signal("TERM");
+    assert!(server.wait().success());
 }
 
 #[test]

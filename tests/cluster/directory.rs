@@ -48,6 +48,28 @@ pub(crate) fn expect_refusal(outcome: &Outcome, code: i32, parts: &[&str]) {
 }
 
 #[test]
+fn git_ignores_a_directory_only_if_the_node_has_created_it() {
+    let mut nodes = Nodes::prepare(2, &[]);
+    fs::create_dir(nodes.directory(1)).unwrap();
+    nodes.start_all();
+    let [created, given] = [0, 1].map(|node| nodes.directory(node).join(".gitignore"));
+    assert_eq!(fs::read_to_string(&created).unwrap(), "*\n");
+    assert!(!given.exists());
+
+    // `rm DIR/*` leaves the file, and the directory then counts as empty.
+    nodes.kill(0);
+    let (directory, backup) = (nodes.directory(0), nodes.data.path().join("backup"));
+    let [data, backup] = [&directory, &backup].map(|path| path.display().to_string());
+    assert_eq!(quorate(&["verify", &data]).code, Some(0));
+    assert_eq!(quorate(&["backup", &data, &backup]).code, Some(0));
+    for file in files(&directory, "").into_iter().filter(|file| *file != created) {
+        fs::remove_file(file).unwrap();
+    }
+    let restored = quorate(&["restore", &backup, "--data", &data]);
+    assert_eq!(restored.code, Some(0), "{}", restored.stderr);
+}
+
+#[test]
 fn a_directory_is_locked_by_its_process() {
     let nodes = Nodes::start(1);
     let [other] = free_ports(1)[..] else { unreachable!("one port") };

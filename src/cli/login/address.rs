@@ -19,7 +19,7 @@ use crate::cli::{
     config_file::{self, variable},
 };
 
-const DEFAULT_PORT: u16 = 9000;
+pub(super) const DEFAULT_PORT: u16 = 9000;
 
 #[derive(Debug, Args)]
 pub(crate) struct AddressFlag {

@@ -1,6 +1,7 @@
 //! The flags with which a subcommand logs in to a node or another server. Flags that redis-cli also has use its names.
 
 use std::{
+    cell::OnceCell,
     env,
     path::{Path, PathBuf},
 };
@@ -14,7 +15,7 @@ use super::{
     defaults::Defaults,
     flags::{TimeoutFlag, TlsFlags},
 };
-use crate::cli::config_file::PASSWORD_VARIABLE;
+use crate::cli::{config_file::PASSWORD_VARIABLE, container::LocalServer};
 
 /// The end of the help of each subcommand that has these flags.
 pub(crate) const NOTE: &str = "\
@@ -76,15 +77,25 @@ pub(crate) struct Login {
 
     #[command(flatten)]
     wait: TimeoutFlag,
+
+    /// The server of this container, once [`Self::address`] has chosen it. Only then is its password used.
+    #[arg(skip)]
+    local: OnceCell<LocalServer>,
 }
 
 impl Login {
-    /// Returns the address in `--at` or `other`, or else that of the node whose variables or file this command has.
+    /// Returns the address in `--at` or `other`, or else that of the node whose variables, file or container this
+    /// command has.
     pub(crate) fn address(&self, other: Option<&String>) -> Result<String, Failure> {
-        match self.at.or(other)? {
-            Some(address) => Ok(address),
-            None => Ok(format!("localhost:{}", self.own_port()?)),
+        if let Some(address) = self.at.or(other)? {
+            return Ok(address);
         }
+        let port = address::own_port(self.config.as_deref())?;
+        // The image sets the variable for the port to the default.
+        Ok(match LocalServer::find().filter(|_| port == address::DEFAULT_PORT) {
+            Some(server) => self.local.get_or_init(|| server).address.clone(),
+            None => format!("localhost:{port}"),
+        })
     }
 
     /// Like `address`, for any number of arguments. Returns the nodes with the options for connecting to them.
@@ -125,6 +136,7 @@ impl Login {
         let password = match self.password(password_file.as_deref())? {
             // Prompt if a user has no password: otherwise the default user would be used silently.
             None if user.is_some() => Some(prompt_password()?),
+            None if tls.cert.is_none() => self.local.get().and_then(LocalServer::password),
             password => password,
         };
         let options = password.map(|password| ConnectOptions::with_password(user, password));
@@ -144,14 +156,9 @@ impl Login {
         Ok(variables.path("standby-config").or_else(|| file.path("standby-config")))
     }
 
-    /// Returns the port of the node whose variables or file this command has.
-    pub(crate) fn own_port(&self) -> Result<u16, Failure> {
-        address::own_port(self.config.as_deref())
-    }
-
     /// Returns a function that calls [`Self::options`] only once, since a prompt or a pipe gives the password once.
     pub(crate) fn lazy_options(&self) -> impl Fn() -> Result<ConnectOptions, Failure> {
-        let known = std::cell::OnceCell::<ConnectOptions>::new();
+        let known = OnceCell::<ConnectOptions>::new();
         move || match known.get() {
             Some(options) => Ok(options.clone()),
             None => self.options().map(|options| known.get_or_init(|| options).clone()),

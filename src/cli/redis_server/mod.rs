@@ -42,6 +42,11 @@ use launch::Launch;
 use translation::{Translation, flag_of, translate};
 
 const NAMES: [&str; 2] = ["redis-server", "valkey-server"];
+const SENTINEL_NAMES: [&str; 2] = ["redis-sentinel", "valkey-sentinel"];
+const NO_SENTINEL: &str = "\
+there is no separate Sentinel, because the nodes elect their leader themselves. Remove this process or container.
+For clients that use Sentinel, start each node with --sentinel-port 26379, and with --sentinel-name NAME unless the
+clients ask for mymaster. To watch servers of Redis, use the Sentinel of Redis";
 /// Maximum number of problems that are listed. A file with more is hardly a redis.conf.
 const PROBLEMS_MAX: usize = 100;
 
@@ -67,13 +72,18 @@ pub(super) struct RedisServer {
 impl RedisServer {
     /// Recognises the command line, before any of it is parsed by our rules.
     pub(super) fn of(command_line: &[OsString]) -> Option<Self> {
-        let is_named = |program| NAMES.iter().any(|name| Path::new(program).ends_with(name));
+        let is_named =
+            |program, names: [&str; 2]| names.iter().any(|name| Path::new(program).ends_with(name));
         let arguments = match command_line {
-            [_, command, rest @ ..] if command == NAMES[0] => rest,
-            [program, rest @ ..] if is_named(program) => rest,
+            [_, command, rest @ ..] if command == NAMES[0] => rest.to_vec(),
+            [program, rest @ ..] if is_named(program, NAMES) => rest.to_vec(),
+            [program, ..] if is_named(program, SENTINEL_NAMES) => vec!["--sentinel".into()],
+            [_, command, ..] if SENTINEL_NAMES.iter().any(|name| command == name) => {
+                vec!["--sentinel".into()]
+            }
             _ => return None,
         };
-        Some(Self { arguments: arguments.to_vec() })
+        Some(Self { arguments })
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
@@ -121,6 +131,13 @@ fn read(arguments: &[String]) -> Input {
 }
 
 fn plan(input: &Input) -> Result<Translation, Failure> {
+    // What else is wrong with the file of a Sentinel does not matter.
+    if let Some(directive) = input.directives.iter().rfind(|it| it.name == "sentinel") {
+        return Err(Failure::Refused(match directive.line {
+            0 => NO_SENTINEL.to_owned(),
+            _ => format!("{}: sentinel: {NO_SENTINEL}", escape_controls(&directive.origin)),
+        }));
+    }
     translate(input, &Flags::add_to(Command::new("quorate"))).map_err(|problems| {
         let mut lines = Vec::from_iter(problems.iter().take(PROBLEMS_MAX).map(escape_controls));
         if problems.len() > PROBLEMS_MAX {

@@ -127,7 +127,7 @@ impl Record {
         let (unfinished, number) = (self.data.join(UNFINISHED), self.numbers.last().copied());
         let number = number.unwrap_or_else(now_ms);
         self.contents.directory = self.directory();
-        os::create_private(&self.data)?;
+        os::create_data_directory(&self.data)?;
         let mut file = File::create(&unfinished)?;
         file.write_all(&serde_json::to_vec(&self.contents)?)?;
         file.sync_all()?;

@@ -66,7 +66,7 @@ impl Storage {
     }
 
     fn claim(path: &Path, port: u16) -> io::Result<Self> {
-        os::create_private(path)?;
+        os::create_data_directory(path)?;
         let mut claim = File::options().create(true).append(true).open(path.join(CLAIM))?;
         claim.try_lock()?;
         claim.set_len(0)?;

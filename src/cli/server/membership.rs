@@ -131,7 +131,7 @@ impl MembershipOptions<'_> {
 
     fn own_directory(&self) -> Result<Directory, NodeError> {
         let path = self.data.path.clone();
-        Directory::own(&path)
+        Directory::own_data(&path)
             .map_err(|error| NodeError::Data { path, error: OpenError::Disk(error) })
     }
 

@@ -24,6 +24,7 @@ use tool::{
 };
 
 use super::{
+    container::LocalServer,
     logs::Logs,
     settings::{Flags, LiveSettings, LoadedSettings},
 };
@@ -105,6 +106,9 @@ fn serve(
     loaded.flags.add_client_ports(&config, port, &mut access)?;
     let listening = Vec::from_iter(listeners.addresses());
     let ports = open_other_ports(&mut listeners, &mut access, http)?;
+    let socket = access.unix_socket.as_ref().map(|options| options.path.as_path());
+    let local = LocalServer::new(&listening, socket, access.needs_password());
+    let _removes_file_when_dropped = local.and_then(|server| server.publish());
     launcher.on_listening()?;
     let (from_flags, mut options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());

@@ -236,12 +236,11 @@ impl Cli {
 
     /// Returns a session, which has not connected yet.
     fn session(&self) -> Result<Session, Failure> {
-        let host = self.login.at.or(self.host.as_ref())?;
-        let port = match (&host, self.port) {
-            (None, None) => Some(self.login.own_port()?),
-            (_, port) => port,
+        let host = match self.port {
+            Some(_) => self.login.at.or(self.host.as_ref())?,
+            None => Some(self.login.address(self.host.as_ref())?),
         };
-        let targets = Targets::parse_with(&[host.as_deref().unwrap_or("localhost")], port)?;
+        let targets = Targets::parse_with(&[host.as_deref().unwrap_or("localhost")], self.port)?;
         let options = self.login.options()?.for_targets(&targets)?;
         let database = match self.level {
             Some(Level::Strong) => b"0".to_vec(),

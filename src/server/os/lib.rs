@@ -29,7 +29,9 @@ mod tokens;
 pub use bucket::{Bucket, S3Archive, S3Files};
 pub use disk::{directory::Directory, dump_thread::DumpFiles, free_space::has_spare_room};
 pub use feeder::Feed;
-pub use folders::{PRIVATE_DIR_MODE, PRIVATE_FILE_MODE, create_private, sync_directory};
+pub use folders::{
+    PRIVATE_DIR_MODE, PRIVATE_FILE_MODE, create_data_directory, create_private, sync_directory,
+};
 pub use network::{
     join::{JoinResponse, query_state, send_join_request},
     listener::{BindError, Listeners},
@@ -53,7 +55,7 @@ pub use startup::{
     recovery::{DataOptions, NodeError, Recovered, Recovering},
     waiting::Waiting,
 };
-pub use system::{create_unnamed, link_unnamed, set_process_name};
+pub use system::{create_unnamed, link_unnamed, mount_namespace, set_process_name};
 
 #[cfg(test)]
 #[path = "../../../tests/support/skip.rs"]

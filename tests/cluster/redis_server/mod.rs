@@ -2,6 +2,7 @@
 
 mod configuration;
 mod files;
+mod process_list;
 
 use std::{
     fs, net::TcpListener, os::unix::process::CommandExt as _, path::PathBuf, process::Command,
@@ -101,6 +102,36 @@ fn without_save_nothing_is_kept() {
     }
     assert_eq!(place.entries(), 0);
     assert!(quorate(&["redis-server", "-v"]).stdout.starts_with("Redis server v=7."));
+}
+
+#[test]
+fn every_way_to_start_a_sentinel_names_the_sentinel_port() {
+    let place = Place::new();
+    place.write("sentinel.conf", "port 26379\nsentinel monitor a 127.0.0.1 1 2\nunknown 1\n");
+    for line in [
+        "redis-sentinel sentinel.conf",
+        "/usr/bin/valkey-sentinel",
+        "quorate redis-sentinel sentinel.conf",
+        "redis-server sentinel.conf --sentinel",
+        "redis-server --sentinel --port 26379",
+        "redis-server sentinel.conf",
+    ] {
+        let words = Vec::from_iter(line.split(' '));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let ended = command.arg0(words[0]).args(&words[1..]).current_dir(&place.folder).output();
+        let ended = ended.unwrap();
+        let said = String::from_utf8(ended.stderr).unwrap();
+        assert_eq!(ended.status.code(), Some(2), "{line}: {said}");
+        assert!(said.contains("--sentinel-port 26379") && !said.contains("unknown"), "{said}");
+    }
+}
+
+#[test]
+fn git_ignores_the_data_directory_and_not_the_folder_around_it() {
+    let place = Place::new();
+    stop(place.start(""));
+    assert_eq!(fs::read_to_string(place.path("quorate-data/.gitignore")).unwrap(), "*\n");
+    assert!(!place.path(".gitignore").exists());
 }
 
 #[test]

@@ -38,6 +38,7 @@ def check_unit(program: str, place: Path) -> None:
 
 def check_container(program: str) -> None:
     variables = re.findall(r"QUORATE_\w+=\S+", (DEPLOY / "Containerfile").read_text())
+    variables.remove("QUORATE_IN_IMAGE=yes")
     settings = json.loads(run("env", "QUORATE_LOG=off", *variables, program, "config", "--trust-network", "--json"))
     origins = [setting["origin"] for setting in settings.values()]
     assert variables and all(f"variable {one.split('=')[0]}" in origins for one in variables), variables

@@ -15,7 +15,7 @@ use super::{
     ownership::{IDENTITY, LOCK, Ownership},
     page_cache::CachedRange,
 };
-use crate::folders::{PRIVATE_FILE_MODE, create_private, sync_directory};
+use crate::folders::{PRIVATE_FILE_MODE, create_data_directory, create_private, sync_directory};
 use log::{
     Disk, DiskError, Stat,
     kept::{self, Kept, Policy},
@@ -74,11 +74,20 @@ impl Directory {
 
     /// Opens and locks a directory, creating it if it does not exist.
     pub fn own(path: &Path) -> Result<Self, DiskError> {
+        Self::own_with(path, create_private)
+    }
+
+    /// Like [`Self::own`], for the data directory of the node in this process.
+    pub fn own_data(path: &Path) -> Result<Self, DiskError> {
+        Self::own_with(path, create_data_directory)
+    }
+
+    fn own_with(path: &Path, create: fn(&Path) -> io::Result<()>) -> Result<Self, DiskError> {
         let mut directory = Self::new(path, WhenFull::GiveUpHistory);
         let made = ancestors(path).take_while(|folder| !folder.exists()).count();
-        create_private(path).map_err(|e| directory.error("create", "", &e))?;
+        create(path).map_err(|e| directory.error("create", "", &e))?;
         sync_parents(path, made).map_err(|e| directory.error("sync a parent folder of", "", &e))?;
-        let ownership = Ownership::take(path).map_err(|error| match error.kind() {
+        let ownership = Ownership::take(path, create).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => directory.error("lock", "", &error),
             _ => directory.error("lock", LOCK, &error),
         })?;

@@ -12,7 +12,7 @@ use std::{
     path::Path,
 };
 
-use crate::folders::{PRIVATE_FILE_MODE, create_private, sync_directory};
+use crate::folders::{PRIVATE_FILE_MODE, sync_directory};
 use log::header::{Kind, UNFINISHED};
 
 /// The name of the lock file. The process that holds its lock owns the directory. The file is never removed, because a
@@ -23,6 +23,8 @@ pub(super) const IDENTITY: &str = "identity";
 #[derive(Debug)]
 pub(super) struct Ownership {
     lock: File,
+    /// Creates the directory again after it was deleted.
+    create: fn(&Path) -> io::Result<()>,
     /// The content of the identity file, if there is one.
     identity: Option<Vec<u8>>,
     /// The segments and checkpoints that a start would read, and the checkpoint in progress.
@@ -33,11 +35,11 @@ pub(super) struct Ownership {
 
 impl Ownership {
     /// Fails with [`ErrorKind::WouldBlock`] if another process has the lock.
-    pub(super) fn take(path: &Path) -> io::Result<Self> {
+    pub(super) fn take(path: &Path, create: fn(&Path) -> io::Result<()>) -> io::Result<Self> {
         let lock = lock(path)?;
         let names = fs::read_dir(path)?.flatten().flat_map(|it| it.file_name().into_string());
         let live = names.filter(|name| Kind::of(name).is_some()).collect();
-        Ok(Self { lock, identity: None, live, has_lost_files: false })
+        Ok(Self { lock, create, identity: None, live, has_lost_files: false })
     }
 
     /// Must be called after a file has got this name.
@@ -86,7 +88,7 @@ impl Ownership {
             if nearest.map(|folder| folder.dev()) != Some(self.lock.metadata()?.dev()) {
                 return Err(io::Error::other("its file system is no longer mounted"));
             }
-            create_private(path)?;
+            (self.create)(path)?;
             sync_directory(&path.join(".."))?;
             self.lock = lock(path)?;
         }

@@ -172,7 +172,8 @@ pub(crate) fn open(
         reader.prepare_directory(waiting).map_err(NodeError::Restore)?;
         waiting.end();
     }
-    let mut directory = Directory::own(&options.path).map_err(|e| failed(OpenError::Disk(e)))?;
+    let mut directory =
+        Directory::own_data(&options.path).map_err(|e| failed(OpenError::Disk(e)))?;
     // A member learns from its peers that its log was longer.
     let may_lack_log = members.len() > 1 || options.repair || options.disaster_start;
     if !may_lack_log && log::lacks_log(&mut directory) {

@@ -92,3 +92,7 @@ pub(crate) const fn drop_cached_pages(_: &File, _size: u64) {}
 pub(crate) const fn set_huge_pages(_are_allowed: bool) {}
 
 pub const fn set_process_name(_: &OsStr) {}
+
+pub const fn mount_namespace() -> Option<u64> {
+    None
+}

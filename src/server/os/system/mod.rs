@@ -25,4 +25,4 @@ pub(crate) use native::{
     drop_cached_pages, ignores_signal, machine_memory, may_have_urgent_data, processor_us,
     resident_bytes, set_huge_pages, shared_memory, sync_file_system,
 };
-pub use native::{create_unnamed, link_unnamed, set_process_name};
+pub use native::{create_unnamed, link_unnamed, mount_namespace, set_process_name};

@@ -7,7 +7,8 @@ mod procfs;
 use std::{
     env,
     ffi::{CString, OsStr},
-    os::unix::ffi::OsStrExt as _,
+    fs,
+    os::unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
     sync::OnceLock,
 };
 
@@ -65,6 +66,11 @@ pub fn set_process_name(name: &OsStr) {
     {
         debug!("can't set the name of the process: {error}");
     }
+}
+
+/// Returns the number of this process's mount namespace, which differs between running containers.
+pub fn mount_namespace() -> Option<u64> {
+    Some(fs::metadata("/proc/self/ns/mnt").ok()?.ino())
 }
 
 #[cfg(test)]

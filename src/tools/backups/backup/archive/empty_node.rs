@@ -84,7 +84,7 @@ impl Founder {
         if !self.members.configuration().is_first() {
             return Ok(());
         }
-        let names = Directory::own(&self.data)?.names()?;
+        let names = Directory::own_data(&self.data)?.names()?;
         if names.iter().any(|name| name == "identity" || Kind::of(name).is_some()) {
             return Ok(());
         }
