@@ -38,6 +38,7 @@ jobs:
           export PATH=$tools/cross/bin:$tools/bin:$PATH QUORATE_MINIO=$tools/minio/bin/minio FORBID_SKIPS=1
           src/deploy/release --tag "$GITHUB_REF_NAME" --image "$image" --output target/publish
           tests/packaging/deploy/artifacts target/publish "$image"
+          tests/packaging/deploy/image target/publish/*.oci.tar
       - uses: actions/upload-artifact@v7
         with:
           name: release

@@ -1,6 +1,7 @@
 """What a container engine does to a process, made of namespaces: its own address, root, user and process ids.
 
-The root has this machine's /usr in place of an image. The caller must be root, in namespaces of its own.
+The root has this machine's /usr in place of an image. The chart's test runs its pods in this way, and `runc.py` runs
+the real image on the same network. The caller must be root, in namespaces of its own.
 """
 
 import os
@@ -42,6 +43,8 @@ class Spec:
     is_confined: bool
     mounts: list[Mount]
     resolver_options: str = ""
+    # In bytes. Only runc applies it.
+    memory_max: int | None = None
 
 
 class NameServer:
@@ -82,11 +85,14 @@ class Engine:
 
     def start(self, spec: Spec, address: str | None = None) -> "Container":
         number = len(self.started) + 2
-        container = Container(spec, f"c{number}", address or f"{NETWORK}.{number}", self.place)
+        container = self.create(spec, f"c{number}", address or f"{NETWORK}.{number}")
         self.started.append(container)
         container.plug_in()
         container.start(self.program)
         return container
+
+    def create(self, spec: Spec, label: str, address: str) -> "Container":
+        return Container(spec, label, address, self.place)
 
 
 class Container:
@@ -108,14 +114,17 @@ class Container:
         """Disconnects a container, so that nothing answers at its address, not even with a refusal."""
         run("ip", "link", "delete", self.label)
 
+    def write_resolver_files(self, folder: Path) -> None:
+        (folder / "hosts").write_text(f"127.0.0.1 localhost\n{self.address} {self.spec.name}\n")
+        (folder / "resolv.conf").write_text(f"nameserver {GATEWAY}\n{self.spec.resolver_options}")
+
     def start(self, program: str) -> None:
         for folder in ("usr", "etc", "proc", "dev/shm", "tmp", *(mount.target[1:] for mount in self.spec.mounts)):
             (self.root / folder).mkdir(parents=True, exist_ok=True)
         for name in ("bin", "sbin", "lib", "lib64"):
             (self.root / name).symlink_to(f"usr/{name}")
         (self.root / "tmp").chmod(0o1777)
-        (self.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n{self.address} {self.spec.name}\n")
-        (self.root / "etc/resolv.conf").write_text(f"nameserver {GATEWAY}\n{self.spec.resolver_options}")
+        self.write_resolver_files(self.root / "etc")
         mounts = [Mount(Path("/usr"), "/usr", True), *self.spec.mounts]
         script = [
             f"mount --bind {self.root} {self.root}; cd {self.root}",

@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from containers import Container, Engine, Mount, Spec
+from containers import Container, Mount, Spec
 from nodes import DEPLOY, PATIENCE_S
+from runc import Runc
 
 Yaml = dict[str, Any]
 Address = tuple[str, int]
@@ -24,7 +25,7 @@ def only(part: Yaml, replayed: str, ignored: str = "") -> Yaml:
 
 
 class Image:
-    """What the container file sets."""
+    """What the container file sets, for the chart's test, which runs no real image."""
 
     def __init__(self) -> None:
         text = (DEPLOY / "Containerfile").read_text().replace("\\\n", "")
@@ -32,8 +33,6 @@ class Image:
         self.environment: dict[str, str] = dict(pair.split("=", 1) for pair in stage["ENV"].split())
         self.entrypoint: list[str] = json.loads(stage["ENTRYPOINT"])
         self.arguments: list[str] = json.loads(stage["CMD"])
-        self.volume: str = stage["VOLUME"]
-        self.health_check: list[str] = json.loads(stage["HEALTHCHECK"].split(" CMD ")[1])
 
     def command(self, entrypoint: list[str] | None, arguments: list[str] | None) -> list[str]:
         return (entrypoint or self.entrypoint) + (arguments or ([] if entrypoint else self.arguments))
@@ -42,8 +41,8 @@ class Image:
 class Compose:
     """Nodes are known by the names of their containers."""
 
-    def __init__(self, engine: Engine) -> None:
-        self.engine, self.image = engine, Image()
+    def __init__(self, engine: Runc) -> None:
+        self.engine, self.image = engine, engine.image
         self.volumes = engine.place / "volumes"
         self.volumes.mkdir()
         self.file: Yaml = yaml.safe_load((DEPLOY / "compose.yaml").read_text())
@@ -88,9 +87,7 @@ class Compose:
         assert name in self.file["volumes"], name
         volume = self.volumes / name
         if not volume.exists():
-            volume.mkdir()
-            if target == self.image.volume:
-                volume.chmod(0o777)
+            self.image.create_volume(volume, target)
         return Mount(volume, target, mode == "ro")
 
     def sentinel(self, node: str) -> Address:
@@ -109,4 +106,4 @@ class Compose:
         return container.execute(*command).returncode == 0
 
     def is_alive(self, container: Container) -> bool:
-        return container.execute(*self.image.health_check).returncode == 0
+        return container.execute(*self.image.health_check()).returncode == 0

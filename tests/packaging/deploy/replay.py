@@ -1,36 +1,26 @@
-"""Three nodes live through what Compose does to them, started as the files in src/deploy say.
-
-    python3 -B tests/packaging/deploy/replay.py PROGRAM
-"""
+"""Three containers live through what Compose does to them, started as compose.yaml says. `image` runs this."""
 
 import itertools
 import json
-import os
 import re
 import shutil
 import signal
 import socket
 import ssl
-import subprocess
-import sys
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 from typing import Any, BinaryIO
 
-from containers import Container, Engine, NameServer
+from containers import Container, NameServer
 from nodes import PATIENCE_S, run, wait
 from platforms import Address, Compose
-from support.skip import skip
+from runc import Runc
 
 # No name leads to a container at once.
 NAME_DELAY_S = 0.5
 WRITE_PAUSE_S = 0.01
-TEST_MAX_S = 300
-ALONE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
 class Cluster:
@@ -270,7 +260,7 @@ def all_at_once(cluster: Cluster) -> None:
     cluster.start_all(addresses[1:] + addresses[:1])
 
 
-def replay(engine: Engine) -> None:
+def replay(engine: Runc) -> None:
     cluster = Cluster(Compose(engine))
     first_start(cluster)
     check_protection(cluster)
@@ -279,29 +269,7 @@ def replay(engine: Engine) -> None:
         lost_volume(cluster)
         all_at_once(cluster)
     check_sentinels(cluster)
+    for node in cluster.platform.nodes:
+        wait(f"{node} has no problem", lambda: cluster.running[node].execute("quorate", "status").returncode == 0)
     count = sum(len(writer.acknowledged) for writer in writers)
-    print(f"ok  compose: start, protection, rolling restart, lost volume, all killed, sentinels; {count} writes kept")
-
-
-def main(program: str, place: str = "") -> int:
-    if place:
-        os.umask(0o022)
-        engine = Engine(program, Path(place))
-        try:
-            replay(engine)
-        except BaseException:
-            for container in engine.started:
-                print(f"== {container.spec.name} at {container.address}\n{container.log.read_text()}")
-            raise
-        return 0
-    probe = [*ALONE, "sh", "-c", "ip link add hub type bridge && ip link add type veth && setpriv --reuid 10001 true"]
-    if not shutil.which("unshare") or subprocess.run(probe, capture_output=True).returncode != 0:
-        skip("the replay of Compose needs root, namespaces, iproute2 and util-linux")
-        return 0
-    # The test is the first process of its namespaces, so whatever it starts ends with it.
-    with tempfile.TemporaryDirectory() as folder:
-        inside = [sys.executable, "-B", __file__, os.path.realpath(program), folder]
-        return subprocess.run([*ALONE, *inside], timeout=TEST_MAX_S).returncode
-
-
-sys.exit(main(*sys.argv[1:]))
+    print(f"    start, protection, rolling restart, lost volume, all killed, sentinels; {count} writes kept")
