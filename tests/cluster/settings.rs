@@ -20,15 +20,31 @@ fn parameter(client: &mut Client, name: &str) -> String {
     value
 }
 
-/// Starts a node with only a configuration file, and waits until it serves.
-fn start(file: &str, notify: &Path) -> Process {
+/// Returns the notifications that arrive at this socket.
+fn listen_as_systemd(notify: &Path) -> impl Iterator<Item = String> + use<> {
+    let systemd = UnixDatagram::bind(notify).expect("a place for tests");
+    systemd.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    std::iter::repeat_with(move || {
+        let mut bytes = [0; 100];
+        let size = systemd.recv(&mut bytes).expect("word of the node");
+        String::from_utf8_lossy(&bytes[..size]).trim().to_owned()
+    })
+}
+
+/// Starts a node with only a configuration file, as systemd does.
+fn spawn(file: &str, notify: &Path) -> Process {
     let mut command = Command::new("env");
     command.args(["-u", "QUORATE_LOG", "sh", "-c", "WATCHDOG_PID=$$ exec \"$0\" --config \"$1\""]);
     command
         .args([env!("CARGO_BIN_EXE_quorate"), file])
         .env("NOTIFY_SOCKET", notify)
         .env("WATCHDOG_USEC", "4000000");
-    let node = Process::spawn(command);
+    Process::spawn(command)
+}
+
+/// Like `spawn`, and waits until the node serves.
+fn start(file: &str, notify: &Path) -> Process {
+    let node = spawn(file, notify);
     wait_until("its first lines", || node.printed().contains("\ntry "));
     node
 }
@@ -166,6 +182,22 @@ fn sighup_reloads_what_it_can_and_names_the_rest() {
 }
 
 #[test]
+fn systemd_does_not_wait_for_an_empty_node_that_waits_for_its_peers() {
+    for setting in ["archive = 'archive'\nrestore-if-empty = true", "join = ['localhost:OTHER']"] {
+        let (folder, ports) = (tempfile::tempdir().expect("a place for tests"), free_ports(2));
+        let text = format!(
+            "port = OWN\ndata = 'd'\npeers = ['localhost:OWN', 'localhost:OTHER']\n{setting}\n"
+        );
+        let text = text.replace("OWN", &ports[0].to_string()).replace("OTHER", &ports[1].to_string());
+        std::fs::create_dir(folder.path().join("archive")).expect("a place for tests");
+        let notify = folder.path().join("notify");
+        let heard = listen_as_systemd(&notify);
+        let _node = spawn(&private_file(folder.path(), "q.toml", &text), &notify);
+        assert_eq!(Vec::from_iter(heard.take(3)), ["READY=1", "WATCHDOG=1", "WATCHDOG=1"]);
+    }
+}
+
+#[test]
 fn config_rewrite_keeps_comments_and_lasts_and_systemd_is_notified() {
     let (folder, port) = (tempfile::tempdir().expect("a place for tests"), free_ports(1)[0]);
     let text = format!(
@@ -173,13 +205,7 @@ fn config_rewrite_keeps_comments_and_lasts_and_systemd_is_notified() {
     );
     let (file, notify) =
         (private_file(folder.path(), "q.toml", &text), folder.path().join("notify"));
-    let systemd = UnixDatagram::bind(&notify).expect("a place for tests");
-    systemd.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    let mut heard = std::iter::repeat_with(|| {
-        let mut bytes = [0; 100];
-        let size = systemd.recv(&mut bytes).expect("word of the node");
-        String::from_utf8_lossy(&bytes[..size]).trim().to_owned()
-    });
+    let mut heard = listen_as_systemd(&notify);
     let mut node = start(&file, &notify);
     assert_eq!(heard.by_ref().take(3).collect::<Vec<_>>(), ["READY=1", "WATCHDOG=1", "WATCHDOG=1"]);
     let mut client = Client::connect(port);

@@ -1,5 +1,5 @@
 //! Replays `docs/operate/shards.md` on two clusters, and runs the demo with shards. The commands after a root prompt
-//! such as `db1#` are replayed by `tests/network/slow`.
+//! such as `db1#` are replayed by `tests/drills/reference`.
 
 use serde_json::Value;
 

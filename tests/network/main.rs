@@ -4,7 +4,6 @@ mod machines;
 mod shards;
 #[path = "../support/skip.rs"]
 mod skip;
-mod slow;
 
 use std::time::Instant;
 
@@ -59,7 +58,9 @@ fn the_docs_lead_to_the_first_set() {
     if !is_inside("the_docs_lead_to_the_first_set") {
         return;
     }
-    let section = slow::handbook::section("operate/install.md", "Three machines without a package");
+    let mut sections = include_str!("../../docs/operate/install.md").split("\n## ");
+    let section = sections.find(|it| it.starts_with("Three machines without a package"));
+    let section = section.expect("a section");
     let blocks: Vec<&str> = section.split("\n```\n").skip(1).step_by(2).collect();
     let [prepare, start, use_it] = blocks[..] else { panic!("other steps: {blocks:?}") };
     let mut network = Network::new(3);

@@ -29,9 +29,9 @@ def ask(port: int, *words: str, address: str = LOOPBACK) -> str:
 
 
 class Connection:
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, link: socket.socket | None = None) -> None:
         self.port = port
-        self.link = socket.create_connection((LOOPBACK, port), TIMEOUT_SECONDS)
+        self.link = link or socket.create_connection((LOOPBACK, port), TIMEOUT_SECONDS)
         self.replies = self.link.makefile("rb")
 
     def __enter__(self) -> Connection:

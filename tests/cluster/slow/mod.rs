@@ -5,7 +5,6 @@ mod absences;
 mod archive_restores;
 mod compare;
 pub(crate) mod cut_over;
-mod disasters;
 mod discovery;
 mod exit_codes;
 mod followed_sources;

@@ -84,7 +84,7 @@ impl Page {
     fn start_production_cluster(&self, ports: &[u16], flags: &str) -> Vec<Process> {
         let file = PRODUCTION.split("```").find_map(|block| block.strip_prefix("toml"));
         let has_no_address = |line: &&str| {
-            !["peers", "listen", "sentinel-port", "http"].iter().any(|key| line.contains(key))
+            !["peers", "listen", "sentinel-port", "http", "archive"].iter().any(|key| line.contains(key))
         };
         let lines = Vec::from_iter(file.expect("a file").lines().filter(has_no_address));
         private_file(self.folder.path(), "quorate.toml", &lines.join("\n"));

@@ -1,6 +1,6 @@
 //! What a node that runs as a service needs: a reloadable configuration, and notifications to systemd.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use sd_notify::NotifyState;
 use tracing::debug;
@@ -55,6 +55,29 @@ impl Watchdog {
         if self.due_at <= now {
             self.due_at = now + self.every;
             notify(NotifyState::Watchdog);
+        }
+    }
+}
+
+/// The notifications to systemd before the node runs.
+#[derive(Default)]
+pub(crate) struct EarlyService {
+    is_ready: bool,
+    watchdog: Option<Watchdog>,
+}
+
+impl EarlyService {
+    /// The longest time between two calls of `tick`.
+    pub(crate) const INTERVAL: Duration = Duration::from_millis(200);
+
+    /// An empty node that waits for other nodes counts as ready, because those may be started only after it.
+    pub(crate) fn tick(&mut self, now: Instant, waits_for_nodes: bool) {
+        if waits_for_nodes && !self.is_ready {
+            notify(NotifyState::Ready);
+            *self = Self { is_ready: true, watchdog: Watchdog::of_process() };
+        }
+        if let Some(watchdog) = &mut self.watchdog {
+            watchdog.feed(now);
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::{
         listener::{ACCEPTS_MAX, Listeners},
         sockets::{LinkEvent, Read, Sockets},
     },
-    process::stop::Stopper,
+    process::{service::EarlyService, stop::Stopper},
     tls::TLS_BYTE,
     tokens::{LISTENERS, RESERVED},
 };
@@ -130,10 +130,12 @@ impl EarlyClients<'_> {
 
     fn run(mut self) -> io::Result<EarlyConnections> {
         let mut events = Events::with_capacity(EVENTS_MAX);
+        let mut service = EarlyService::default();
         loop {
             let left = GRACE.saturating_sub(self.loading.took());
             let timeout = if left.is_zero() { self.sleep_time() } else { Some(left) };
-            match self.poll.poll(&mut events, timeout) {
+            let timeout = timeout.unwrap_or(Duration::MAX).min(EarlyService::INTERVAL);
+            match self.poll.poll(&mut events, Some(timeout)) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
                 Ok(()) | Err(_) => {}
             }
@@ -147,6 +149,7 @@ impl EarlyClients<'_> {
                 return Ok(self.links.take());
             }
             if self.loading.took() >= GRACE {
+                service.tick(self.loading.now(), self.loading.waiting.answers_nodes());
                 self.turn();
             }
         }

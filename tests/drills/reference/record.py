@@ -12,16 +12,19 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
+from hosts import Host
 from services import BullMQ
 from support.cluster import Failed, until
-from support.resp import Connection, ErrorReply
+from support.resp import ErrorReply
 
-PAUSE_SECONDS = 0.04
+PAUSE_SECONDS = 0.08
 KINDS = ("job", "append", "delete")
 OLD_KEYS = {f"old:{number}": f"{number:0100}" for number in range(3000)}
 # This list is large enough to be restored in pieces.
 LIST = [f"{number:01000}" for number in range(400)]
-USER, PASSWORD = "app", "sesame"
+# This key is only written where that must leave no trace.
+UNWANTED = "unwanted"
+WRITE_SECONDS = 5
 
 
 @dataclass
@@ -40,30 +43,38 @@ class Record(threading.Thread):
         self.writes: list[Write] = []
         # No later loss may reach back beyond this time.
         self.safe_until = 0.0
-        # Each write goes to one of these ports, and is of one of these kinds.
-        self.ports: list[int] = []
+        # Each write goes to one of these hosts, and is of one of these kinds.
+        self.hosts: list[Host] = []
         self.kinds: tuple[str, ...] = KINDS
+        # The databases that have the jobs. Without any, jobs are not checked.
+        self.job_dbs: tuple[int, ...] = (0,)
         # No write is in flight while another thread holds this lock.
         self.paused = threading.RLock()
         self.stopped = threading.Event()
 
-    def begin(self, ports: list[int]) -> None:
-        with Connection(ports[0]) as connection:
-            connection.call("ACL", "SETUSER", USER, "on", f">{PASSWORD}", "~*", "+@all")
+    def renew(self, hosts: list[Host]) -> None:
+        """Begins a new record in this cluster, whose jobs must have been run."""
+        with self.paused, hosts[0].connect() as connection:
+            for key in connection.call("KEYS", "new:*"):
+                connection.call("DEL", key)
             connection.call("MSET", *(word for pair in OLD_KEYS.items() for word in pair))
-            connection.call("RPUSH", "list", *LIST)
-        self.start()
-        self.write_to(ports)
+            if not connection.call("EXISTS", "list"):
+                connection.call("RPUSH", "list", *LIST)
+            self.writes, self.hosts, self.safe_until = [], hosts, 0.0
+            if len(self.job_dbs) > 1:
+                connection.call("SELECT", self.job_dbs[1])
+                connection.call("FLUSHDB")
+            self.job_dbs = (0,)
 
-    def write_to(self, ports: list[int]) -> None:
+    def write_to(self, hosts: list[Host]) -> None:
         """Directs the load to these nodes, and waits until they have acknowledged every kind of write."""
         with self.paused:
-            self.ports, first = ports, len(self.writes)
+            self.hosts, first = hosts, len(self.writes)
 
         def kinds() -> set[str]:
             return {write.kind for write in self.writes[first:] if write.acknowledged_at < math.inf}
 
-        until(lambda: not ports or kinds() == set(self.kinds), "writes are acknowledged")
+        until(lambda: not hosts or kinds() == set(self.kinds), "writes are acknowledged")
 
     def stop(self) -> None:
         self.stopped.set()
@@ -71,45 +82,45 @@ class Record(threading.Thread):
             self.join()
 
     def run(self) -> None:
-        while not self.stopped.wait(PAUSE_SECONDS) and len(self.writes) < len(OLD_KEYS):
+        while not self.stopped.wait(PAUSE_SECONDS):
             with self.paused, suppress(OSError):
-                if self.ports:
+                if self.hosts and len(self.writes) < len(OLD_KEYS):
                     self.writes.append(Write(len(self.writes), self.random.choice(self.kinds)))
-                    self.send(self.writes[-1], self.random.choice(self.ports))
+                    self.send(self.writes[-1], self.random.choice(self.hosts))
 
-    def send(self, write: Write, port: int) -> None:
+    def send(self, write: Write, host: Host) -> None:
         number = write.number
         try:
             if write.kind == "job":
-                self.bull.call("add", port, number=number)
+                self.bull.call("add", host, number=number)
             else:
                 words = ["APPEND", f"new:{number}", number] if write.kind == "append" else ["DEL", f"old:{number}"]
-                with Connection(port) as connection:
+                with host.connect("app", WRITE_SECONDS) as connection:
                     connection.call(*words)
             write.acknowledged_at = time.time()
         except ErrorReply as error:
             write.is_void = str(error).startswith(("NOREPLICAS", "READONLY"))
 
-    def check(self, port: int, job_dbs: tuple[int, ...] = (0,), action: str = "list") -> None:
+    def check(self, host: Host, action: str = "list") -> None:
         """Fails unless the cluster has every acknowledged write. With the action `work`, a worker runs the jobs."""
         with self.paused:
-            found = self.read(port, job_dbs, action)
-            if missing := [write for write in self.missing(found) if job_dbs or write.kind != "job"]:
+            found = self.read(host, action)
+            if missing := [write for write in self.missing(found) if self.job_dbs or write.kind != "job"]:
                 raise Failed(f"{len(missing)} acknowledged writes are missing, first {missing[0]}")
 
-    def check_until(self, port: int, complete_until: float) -> set[int]:
+    def check_until(self, host: Host, complete_until: float) -> set[int]:
         """Like `check`, but allows the cluster to lack writes after this time. Returns the writes that it has."""
         with self.paused:
-            found = self.read(port, (0,), "list")
+            found = self.read(host, "list")
             for write in self.missing(found):
                 if write.acknowledged_at < complete_until:
                     raise Failed(f"{write} is missing, although all before {complete_until} must be there")
             return found
 
-    def accept_loss(self, port: int, complete_until: float) -> None:
+    def accept_loss(self, host: Host, complete_until: float) -> None:
         """Gives up the writes that the cluster lacks. They must be the last ones, and not older than this time."""
         with self.paused:
-            found = self.check_until(port, max(complete_until, self.safe_until))
+            found = self.check_until(host, max(complete_until, self.safe_until))
             missing = self.missing(found)
             if missing and missing[0].number < max(found, default=0):
                 raise Failed(f"{missing[0]} is lost, although write {max(found)} is there")
@@ -120,10 +131,10 @@ class Record(threading.Thread):
                 write.is_void = write.number not in found
             self.safe_until = math.inf
 
-    def wait_for(self, port: int) -> None:
+    def wait_for(self, host: Host) -> None:
         """Waits until a standby has every acknowledged write."""
         with self.paused:
-            until(lambda: not self.missing(self.read(port, (0,), "list")), "the standby has all writes")
+            until(lambda: not self.missing(self.read(host, "list")), "the standby has all writes")
             self.safe_until = max(self.safe_until, time.time())
 
     def new_keys(self) -> list[str]:
@@ -134,10 +145,10 @@ class Record(threading.Thread):
         due = (write for write in self.writes if write.acknowledged_at < math.inf and not write.is_void)
         return [write for write in due if write.number not in found]
 
-    def read(self, port: int, job_dbs: tuple[int, ...], action: str) -> set[int]:
+    def read(self, host: Host, action: str) -> set[int]:
         """Returns the numbers of the writes that the cluster has. Fails on any data that they don't explain."""
-        strings = read_strings(port)
-        jobs = [number for db in job_dbs for number in self.bull.call(action, port, db=db)]
+        strings = read_strings(host)
+        jobs = [number for db in self.job_dbs for number in self.bull.call(action, host, db=db)]
         found, expected = set(), dict(OLD_KEYS)
         for write in (write for write in self.writes if not write.is_void):
             number = write.number
@@ -158,14 +169,13 @@ class Record(threading.Thread):
         return found
 
 
-def read_strings(port: int) -> dict[str, str | None]:
-    """Checks the user and the list, and returns all other keys but BullMQ's."""
-    with Connection(port) as connection:
+def read_strings(host: Host) -> dict[str, str | None]:
+    """Checks the application's login and the list, and returns the keys of the record and any that must not exist."""
+    with host.connect("app") as connection:
         if connection.call("LRANGE", "list", 0, -1) != LIST:
             raise Failed("the large list differs")
-        connection.call("AUTH", USER, PASSWORD)
-        keys: Any = connection.call("KEYS", "*")
-        keys = [key for key in keys if key != "list" and not key.startswith("bull:")]
+    with host.connect() as connection:
+        keys: Any = [key for pattern in ("old:*", "new:*", UNWANTED) for key in connection.call("KEYS", pattern)]
         values: Any = connection.call("MGET", *keys) if keys else []
         # A standby may apply a deletion between the two requests. MGET also returns nothing for another type.
         return {key: value for key, value in zip(keys, values) if value is not None or connection.call("EXISTS", key)}

@@ -1,5 +1,7 @@
 // BullMQ for record.py. Each line of input is a request in JSON, and gets one line of output.
+// The argument is the folder with the application's password and the certificate of the CA.
 
+import fs from 'node:fs';
 import { createInterface } from 'node:readline';
 import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
@@ -7,13 +9,16 @@ import { Redis } from 'ioredis';
 const QUEUE = '{mail}';
 // A request that is sent twice could add its job twice, so a connection is never reopened.
 const NO_RETRIES = { retryStrategy: null, maxRetriesPerRequest: null, enableReadyCheck: false, lazyConnect: true };
+const TIMEOUTS = { connectTimeout: 5000, socketTimeout: 10_000 };
+const read = (name) => fs.readFileSync(`${process.argv[2]}/${name}`, 'utf8').trim();
 const ignore = () => {};
 const queues = new Map();
 
-async function open(port, db) {
-  const name = `${port}/${db}`;
+async function open(host, db) {
+  const name = `${host}/${db}`;
   if (!queues.has(name)) {
-    const connection = new Redis({ host: '127.0.0.1', port, db, ...NO_RETRIES }).on('error', ignore);
+    const login = { username: 'app', password: read('app.password'), tls: { ca: read('ca.pem') } };
+    const connection = new Redis({ host, port: 9000, db, ...login, ...NO_RETRIES, ...TIMEOUTS }).on('error', ignore);
     connection.on('end', () => queues.delete(name));
     await connection.connect();
     // Opening a queue must not write, because the checks read through it.
@@ -23,7 +28,7 @@ async function open(port, db) {
 }
 
 const actions = {
-  add: async (queue, number) => (await queue.add('job', { number }, { priority: number % 2 })).id,
+  add: async (queue, number) => (await queue.add('job', { number }, { priority: number % 2, removeOnComplete: true })).id,
 
   list: async (queue) => (await queue.getJobs(['waiting', 'prioritized'])).map((job) => job.data.number),
 
@@ -40,9 +45,9 @@ const actions = {
 };
 
 for await (const line of createInterface({ input: process.stdin })) {
-  const { action, port, db, number } = JSON.parse(line);
+  const { action, host, db, number } = JSON.parse(line);
   try {
-    console.log(JSON.stringify({ result: await actions[action](await open(port, db), number) }));
+    console.log(JSON.stringify({ result: await actions[action](await open(host, db), number) }));
   } catch (error) {
     console.log(JSON.stringify({ error: error.message }));
   }

@@ -1,0 +1,23 @@
+"""The procedures of the guides that can't run on the reference deployment, by their reason."""
+
+NOT_RUN = {
+    "needs Kubernetes; tests/packaging/kubernetes runs it": {
+        "kubernetes.md": """install upgrade-or-change-the-size while-a-pod-is-down users-and-passwords tls back-up
+            return-to-an-earlier-time two-regions switch-and-switch-back if-a-region-is-lost""",
+    },
+    "builds or installs the program, which comes before the deployment; tests/packaging/deploy has the packages": {
+        "install.md": """in-place-of-redis-server from-a-release tarball container-image docker-compose
+            man-pages-and-completions""",
+    },
+    "sets up another cluster; tests/network runs it": {"install.md": "three-machines-without-a-package"},
+    "is about a server that was started as redis-server": {
+        "redis-server.md": "in-place-of-redis-server in-tests several-nodes",
+    },
+    "needs a release before Raft, which lacks the deployment's settings; tests/drills/upgrade runs it": {
+        "restarts-and-upgrades.md": "from-a-release-before-raft",
+    },
+    "needs faulty memory or a bug; its remedy is that of a lost node, which is run": {"failures.md": "keys-differ"},
+    "needs a shard that has lost slots, and gives up keys that no client can name; the simulator has it": {
+        "shards.md": "older-disks",
+    },
+}
