@@ -11,7 +11,7 @@ const sentinels = ports.map((port) => ({ host: 'localhost', port: Number(port) }
 // These are the settings of docs/develop/sentinel-clients.md.
 const connection = {
   sentinels, name: 'mymaster', failoverDetector: true, sentinelCommandTimeout: 300, disconnectTimeout: 100,
-  retryStrategy: () => 100,
+  retryStrategy: () => 100, socketTimeout: 12000,
 };
 const log = (who) => (error) => console.error(new Date().toISOString(), who, error.message);
 

@@ -38,9 +38,13 @@ def install_packages(scratch: Path) -> None:
 def examples(ioredis: str, sentinels: list[str], password: str) -> dict[str, str]:
     """Returns each application's client. Only ioredis' example is for this deployment, so the others get its login."""
     ioredis = re.sub(r"\['db1'.*?\]", str(sentinels), ioredis)
-    addresses, login = (re.findall(pattern, ioredis)[0] for pattern in (r"const sentinels.*", r"(?s)username:.*(?=}\))"))
+    addresses, timeout, login = (
+        re.findall(pattern, ioredis)[0]
+        for pattern in ("const sentinels.*", r"sentinelCommandTimeout: \d+", r"(?s)username:.*(?=}\))")
+    )
     bull = section("../develop/sentinel-clients.md#bullmq").file("js").replace("'jobs'", "'{jobs}'")
     bull = re.sub("const sentinels.*", addresses, bull).replace("const connection = {", "const connection = {" + login)
+    bull = re.sub(r"sentinelCommandTimeout: \d+", timeout, bull)
     preamble = "\n".join(re.findall("import fs.*|const ca.*", ioredis))
     python = section("../develop/connecting.md#passwords-and-tls").file("python")
     python = re.sub("(?m)^sentinels = .*", f"sentinels = {[(name, 26379) for name in sentinels]}", python)

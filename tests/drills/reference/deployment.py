@@ -1,9 +1,10 @@
-"""The deployment of docs/operate/production-cluster.md, how commands run on it, and what must hold after a procedure."""
+"""The deployment of the production page, how commands run on it, and what must hold after a procedure."""
 
 import json
 import os
 import re
 import time
+import tomllib
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +20,7 @@ from support.cluster import TIMEOUT_SECONDS, Failed, Machine, sleep, until
 
 # These commands only look, or wait for a node to notice something. They are repeated until they print what is shown.
 OBSERVES = re.compile(r"quorate (status|top|can-stop|cli|(members|shards)$)|curl |journalctl ")
+ERROR = re.compile("^quorate: |TLS only|CROSSSLOT")
 QUESTION = "another event: "
 ARCHIVE = "s3://bucket/main"
 COPY_ANEW = "two-regions.md#copy-the-source-anew"
@@ -43,8 +45,6 @@ class Deployment:
         # The members of the open cluster's first shard, of its other shard, and of the standby.
         self.near, self.far = self.named("db1,db2,db3"), self.named("far1,far2,far3")
         self.second_shard: list[Host] = []
-        # The value of `archive` in each region.
-        self.archive, self.far_archive = ARCHIVE, ARCHIVE.replace("main", "far")
         # What the procedures have measured, for the report.
         self.notes: list[str] = []
 
@@ -67,7 +67,11 @@ class Deployment:
         return [self.hosts[name] for name in names.split(",")]
 
     def swap_regions(self) -> None:
-        self.near, self.far, self.archive, self.far_archive = self.far, self.near, self.far_archive, self.archive
+        self.near, self.far = self.far, self.near
+
+    @property
+    def archive(self) -> str:
+        return str(tomllib.loads((self.near[0].etc / "quorate.toml").read_text())["archive"])
 
     def machines_of(self, command: Command) -> list[Host]:
         if command.prompt == "$":
@@ -90,7 +94,7 @@ class Deployment:
     def run_at(self, host: Host, command: Command, holds: Callable[[str], object] = lambda _: True) -> str:
         """The command must print what is shown. It must also succeed, unless that is an error or a status."""
         end = time.monotonic() + TIMEOUT_SECONDS
-        is_error = any(line.startswith(("quorate: ", "…")) and re.search("quorate: |TLS|SLOT", line) for line in command.shown)
+        is_error = any(ERROR.search(line) for line in command.shown)
         may_fail = is_error or (command.shown and re.match("quorate status|curl", command.text))
         while True:
             code, output = attempt(host, command.text)
@@ -144,7 +148,7 @@ class Deployment:
                 raise Failed(f"{host.name} has problems: {problems}")
 
     def check(self) -> None:
-        """The status is clean, the applications work, and the cluster, its standby and its archive have their writes."""
+        """The status is clean, the applications work, and the cluster, standby and archive have their writes."""
         await_serving(self.near)
         self.clients.await_writes()
         self.record.write_to(self.near)

@@ -176,11 +176,9 @@ def restore_from_directory(d: Deployment, guide: Section) -> None:
     """The archive in S3 misses these restores, so the cluster returns to S3 with a new prefix."""
     folder = d.machine.folder / f"archive-{time.time_ns()}"
     folder.mkdir()
-    d.archive = str(folder)
-    d.configure(d.near, f'archive = "{d.archive}"')
+    d.configure(d.near, f'archive = "{folder}"')
     restore_in_each_way(d, guide)
-    d.archive = f"{ARCHIVE}-{time.time_ns()}"
-    d.configure(d.near, f'archive = "{d.archive}"')
+    d.configure(d.near, f'archive = "{ARCHIVE}-{time.time_ns()}"')
 
 
 @follows(PAGE, "return-to-an-earlier-time")
@@ -213,7 +211,8 @@ def await_problem(hosts: list[Host], name: str, exit_code: int) -> None:
 
     def reports(host: Host) -> bool:
         code, output = host.attempt("quorate status --json 2>/dev/null")
-        return code == exit_code and name in [problem["name"] for problem in json.loads(output or "{}").get("problems", [])]
+        problems = json.loads(output or "{}").get("problems", [])
+        return code == exit_code and name in [problem["name"] for problem in problems]
 
     until(lambda: all(map(reports, hosts)), f"the status names {name}, with exit code {exit_code}")
 

@@ -105,7 +105,8 @@ def diverge(d: Deployment, guide: Section) -> None:
     """db2 returns with an older copy, and forms a majority with db3, which has missed the same writes."""
     d.record.write_to([])
     d.record.wait_for(d.db3)
-    d.run("db3# systemctl stop quorate\ndb2# systemctl stop quorate && cp -a /var/lib/quorate copy && systemctl start quorate")
+    d.db3.run("systemctl stop quorate")
+    d.db2.run("systemctl stop quorate && cp -a /var/lib/quorate copy && systemctl start quorate")
     d.run("db1# quorate cli SET side earlier\nOK\ndb1,db2# systemctl stop quorate")
     parted = time.time()
     d.db2.run(f"{SET_ASIDE} && mv copy/* /var/lib/quorate && rmdir copy && rm -f /dev/shm/*")
@@ -121,7 +122,9 @@ def diverge(d: Deployment, guide: Section) -> None:
 
 
 @contextmanager
-def load(host: Host, name: str, pause: float, request: Callable[[int], list], login: tuple = ()) -> Iterator[threading.Thread]:
+def load(
+    host: Host, name: str, pause: float, request: Callable[[int], list], login: tuple = ()
+) -> Iterator[threading.Thread]:
     """A client that sends one request after another, until it gets an error or the context ends."""
     is_over = threading.Event()
 
@@ -168,10 +171,14 @@ def find_delays(d: Deployment, first: Section, script: Section, hot: Section, no
             observe(script, "SLOWLOG", lambda entry: "2e7" in entry)
             observe(script, "SLOWLOG", lambda entry: "2e7" in entry)
         with ExitStack() as inner:
-            counters = [inner.enter_context(load(it, "counter", PAUSE_SECONDS, lambda _: ["INCR", "visits"])) for it in d.near]
+            counters = [
+                inner.enter_context(load(it, "counter", PAUSE_SECONDS, lambda _: ["INCR", "visits"])) for it in d.near
+            ]
             observe(hot, "--view keys", first_row_ends_with(" visits"))
             d.run("db3# quorate cli ACL SETUSER crawler on '>sesame' '~*' +@all\nOK")
-            crawler = inner.enter_context(load(d.db3, "import", 0, lambda it: ["GET", f"page:{it}"], ("crawler", "sesame")))
+            crawler = inner.enter_context(
+                load(d.db3, "import", 0, lambda it: ["GET", f"page:{it}"], ("crawler", "sesame"))
+            )
             observe(noisy, "--view clients", first_row_ends_with(" import"))
             d.run(noisy, {"cli ": "cli --no-raw "})
             until(lambda: not crawler.is_alive(), "the noisy client ends")

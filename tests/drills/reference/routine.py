@@ -64,7 +64,8 @@ def change_password(d: Deployment, change: Section) -> None:
 
 @follows("security.md", "locked-out")
 def reset_password(d: Deployment, locked_out: Section) -> None:
-    d.run("db1# quorate cli ACL SETUSER default resetpass '>forgotten'\nOK\ndb2# quorate cli PING\nquorate: …WRONGPASS…")
+    d.run("db1# quorate cli ACL SETUSER default resetpass '>forgotten'\nOK")
+    d.run("db2# quorate cli PING\nquorate: …WRONGPASS…")
     flag = locked_out.inline("--reset")
     d.db1.run(f"systemctl stop quorate && systemd-run --unit once --uid quorate quorate --config {CONFIG} {flag}")
     d.run("all# quorate cli GET name\njohn")
@@ -104,7 +105,8 @@ def change_secret(d: Deployment, change: Section, renew: Section) -> None:
         d.run(reloaded)
 
     reloaded = renew.take_all()
-    d.db1.run(f"cp -p cluster.secret old.secret && {{ {change.inline('quorate secret')}; cat old.secret; }} > cluster.secret")
+    d.db1.run(f"cp -p cluster.secret old.secret && {change.inline('quorate secret')} > cluster.secret")
+    d.db1.run("cat old.secret >> cluster.secret")
     install()
     d.check()
     d.db1.run(f"{change.inline('quorate ca')} --secret-file cluster.secret > next.pem && mv next.pem ca.pem")
@@ -154,9 +156,17 @@ def set_cluster_back(d: Deployment, guide: Section, words: dict[str, str]) -> No
 
 @follows(
     "members.md",
-    *("prepare-the-new-machine", "add-a-node", "remove-a-node", "replace-a-machine", "give-all-nodes-the-same-settings"),
+    *(
+        "prepare-the-new-machine",
+        "add-a-node",
+        "remove-a-node",
+        "replace-a-machine",
+        "give-all-nodes-the-same-settings",
+    ),
 )
-def change_members(d: Deployment, prepare: Section, add: Section, remove: Section, replace: Section, same: Section) -> None:
+def change_members(
+    d: Deployment, prepare: Section, add: Section, remove: Section, replace: Section, same: Section
+) -> None:
     three = d.near
     d.run(prepare)
     d.run(add)

@@ -56,6 +56,7 @@ def add_and_remove_shard(d: Deployment, *guides: Section) -> None:
 
     kill([db6])
     d.run(replace.take_before("sed"))
+    db7.run(f"sed -i 's,^archive .*,archive = \"{d.archive}\",' quorate.toml")
     db7.run("export QUORATE_CONFIG=/etc/quorate/quorate.toml")
     d.run(replace)
     d.run("db1# quorate members\nepoch …: 3 of 3 nodes vote, 2 needed")

@@ -50,7 +50,9 @@ def gets_in(info: str) -> int:
     return int(found[1]) if found else 0
 
 
-def read_in_each_zone(d: Deployment, name: str, seed: tuple[str, int], infos: list[Callable[[], str]], **login: Any) -> int:
+def read_in_each_zone(
+    d: Deployment, name: str, seed: tuple[str, int], infos: list[Callable[[], str]], **login: Any
+) -> int:
     """GLIDE must read in its own zone. Returns the number of stale values."""
     from glide_sync import GlideClusterClient, GlideClusterClientConfiguration, NodeAddress, ReadFrom
 
@@ -168,7 +170,7 @@ def count_leased_reads(d: Deployment) -> str:
 
 
 def check_during_faults(d: Deployment) -> str:
-    """Runs `quorate check`, whose clients reach every node, and gives each kind of fault to a follower and the leader."""
+    """Gives each kind of fault to a follower and to the leader. The clients of `quorate check` reach every node."""
 
     def freeze(host: Host) -> None:
         host.signal(signal.SIGSTOP)
