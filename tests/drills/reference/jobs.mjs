@@ -14,12 +14,14 @@ const read = (name) => fs.readFileSync(`${process.argv[2]}/${name}`, 'utf8').tri
 const ignore = () => {};
 const queues = new Map();
 
-async function open(host, db) {
+async function open(host, db, mustWork) {
   const name = `${host}/${db}`;
+  // The node may have been lost without a word.
+  if (mustWork) await queues.get(name)?.opts.connection.ping().catch(() => queues.delete(name));
   if (!queues.has(name)) {
     const login = { username: 'app', password: read('app.password'), tls: { ca: read('ca.pem') } };
     const connection = new Redis({ host, port: 9000, db, ...login, ...NO_RETRIES, ...TIMEOUTS }).on('error', ignore);
-    connection.on('end', () => queues.delete(name));
+    connection.on('end', () => queues.get(name)?.opts.connection === connection && queues.delete(name));
     await connection.connect();
     // Opening a queue must not write, because the checks read through it.
     queues.set(name, new Queue(QUEUE, { connection, skipMetasUpdate: true }).on('error', ignore));
@@ -47,7 +49,7 @@ const actions = {
 for await (const line of createInterface({ input: process.stdin })) {
   const { action, host, db, number } = JSON.parse(line);
   try {
-    console.log(JSON.stringify({ result: await actions[action](await open(host, db), number) }));
+    console.log(JSON.stringify({ result: await actions[action](await open(host, db, action !== 'add'), number) }));
   } catch (error) {
     console.log(JSON.stringify({ error: error.message }));
   }
