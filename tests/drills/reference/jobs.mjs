@@ -15,7 +15,7 @@ const ignore = () => {};
 const queues = new Map();
 
 async function open(host, db, mustWork) {
-  const name = `${host}/${db}`;
+  const name = `${host}/${db}/${read('ca.pem')}`;
   // The node may have been lost without a word.
   if (mustWork) await queues.get(name)?.opts.connection.ping().catch(() => queues.delete(name));
   if (!queues.has(name)) {

@@ -1,5 +1,6 @@
 """The procedures of docs/operate/zones.md, and what they promise: fresh reads in each zone, and no failed write."""
 
+import os
 import re
 import signal
 import threading
@@ -211,6 +212,9 @@ def check_with_delays(d: Deployment) -> None:
     with ExitStack() as stack:
         relay = namespaces.start(stack, d.tools / "delay", *(f"tun-{host.name}" for host in d.near))
         assert relay.stdin and relay.stdout
+        # Otherwise packets also wait for a free core.
+        with suppress(PermissionError):
+            os.sched_setscheduler(relay.pid, os.SCHED_FIFO, os.sched_param(1))
         for round_trip_ms in (1, 10):
             print(round_trip_ms * 500, file=relay.stdin, flush=True)
             relay.stdout.readline()
@@ -219,8 +223,8 @@ def check_with_delays(d: Deployment) -> None:
                     namespaces.ip(f"link set tun-{host.name} netns {host.holder.pid} name tun")
                     host.run(f"ip address add {host.address}/32 dev tun && ip link set tun up")
                 route(d.near, None, "replace {} dev tun")
-            await_serving(d.near)
-            for measure in (count_leased_reads, check_during_faults):
+            for measure in (check_during_faults, count_leased_reads):
+                await_serving(d.near)
                 d.notes.append(f"{round_trip_ms} ms between nodes: {measure(d)}")
 
 
