@@ -127,12 +127,13 @@ class Deployment:
             self.run(section(COPY_ANEW))
 
     def await_archive(self) -> None:
-        goal_ms = time.time() * 1000
+        """Waits until the leader has archived all writes so far. Reading the archive each time would take too long."""
+        goal = time.time()
 
         def is_complete() -> bool:
-            output = self.db1.attempt(f"quorate verify {self.archive} --json 2>/dev/null")[1]
-            ends = json.loads(output or "{}").get("last_entries")
-            return bool(ends) and all(end["complete_until_unix_ms"] > goal_ms for end in ends) or bool(sleep(1))
+            asked = time.time()
+            lag_ms = leader(self.near).status().get("history", {}).get("archive_lag_ms")
+            return lag_ms is not None and asked - lag_ms / 1000 > goal
 
         until(is_complete, "the archive has all writes")
 

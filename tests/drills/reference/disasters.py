@@ -65,6 +65,22 @@ def undo(d: Deployment, mistake: Section, queue: Section, key: Section, audit: S
     d.run("all# quorate cli GET user:17\nright")
 
 
+@follows(PAGE, "merge-a-key-that-was-written-again")
+def merge_key(d: Deployment, guide: Section) -> None:
+    with d.db1.connect() as connection:
+        connection.call("SADD", "tags", "old")
+        deleted_at = time.time()
+        connection.call("DEL", "tags")
+        connection.call("SADD", "tags", "new")
+        since = f"{datetime.fromtimestamp(deleted_at, UTC):%FT%TZ}"
+        d.db1.run(f"quorate undo db1:9000 --all --since {since} --match tags --into-db 15 --yes")
+        for command in guide.take_all():
+            connection.call(*command.text.split())
+        if (members := sorted(connection.call("SMEMBERS", "tags"))) != ["new", "old"]:
+            raise Failed(f"the merged set has {members}")
+    d.db1.run("quorate cli -n 15 FLUSHDB")
+
+
 @follows(PAGE, "rehearse-a-restore")
 def rehearse_restore(d: Deployment, guide: Section) -> None:
     (d.db4.home / "drill.toml").write_text(guide.file("toml"))
@@ -319,7 +335,7 @@ def lose_region(d: Deployment, guide: Section) -> None:
 
 
 PROCEDURES = [
-    *(undo, rehearse_restore, switch, rehearse_switch, lose_both_regions_in_turn),
+    *(undo, merge_key, rehearse_restore, switch, rehearse_switch, lose_both_regions_in_turn),
     *(return_to_earlier_time, restore_from_s3),
 ]
 # These come again, and are then interrupted.
