@@ -405,7 +405,7 @@ fn a_walk_reaches_the_end_whenever_a_checkpoint_removes_files() {
             let walked = Timeline::open(&mut disk)
                 .and_then(|timeline| timeline.walk(&mut disk, None, &mut visit, &mut |_| {}));
             let case = format!("{removed} removed before operation {countdown}: {walked:?}");
-            let Walked { spans, damage } = walked.expect(&case);
+            let Walked { spans, damage, .. } = walked.expect(&case);
             let last = &spans.last().expect(&case).positions;
             assert!(damage.is_empty() && *last.start() <= kept_from && *last.end() == 7, "{case}");
             assert!(indexes.is_sorted_by(|one, next| one < next), "{case}: {indexes:?}");
