@@ -203,7 +203,10 @@ impl Disaster {
             tracing::info!("the members have repaired their logs from each other");
         } else if follows_kill {
             // The log shows the target, which is otherwise the name of this module.
-            tracing::info!(target: "quorate_cluster", "no member was shut down cleanly: continuing from the newest log");
+            tracing::info!(
+                target: "quorate_cluster",
+                "no member was shut down cleanly: continuing from the newest log"
+            );
         } else {
             let count = peers.members.len();
             tracing::warn!(

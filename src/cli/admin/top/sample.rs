@@ -187,7 +187,10 @@ pub(super) mod tests {
 
     const STATUS: &str = r#"{
         "node": "localhost:9000", "majority": { "reached": true },
-        "problems": [{ "name": "stuck", "critical": true, "text": "something is in the way" }, { "name": "newer", "text": "new" }],
+        "problems": [
+            { "name": "stuck", "critical": true, "text": "something is in the way" },
+            { "name": "newer", "text": "new" }
+        ],
         "cluster_problems": [
             { "name": "stuck", "text": "something is in the way", "nodes": ["localhost:9000"] },
             { "name": "newer", "text": "new", "nodes": ["localhost:9000", "localhost:9001"] }
