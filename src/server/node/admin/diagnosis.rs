@@ -458,8 +458,12 @@ fn catch_up_problem(node: &Node) -> Option<String> {
                 .to_owned(),
         );
     }
-    (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum()).then(|| {
-        let weaker = for_weaker_keys(node, ", as may reads of the eventual database");
-        format!("this node fetches what was written while it was away; KEYS, SCAN and DBSIZE may miss keys here{weaker}; wait")
-    })
+    (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum())
+        .then(|| {
+            let weaker = for_weaker_keys(node, ", as may reads of the eventual database");
+            format!(
+                "this node fetches what was written while it was away; KEYS, SCAN and DBSIZE \
+                 may miss keys here{weaker}; wait"
+            )
+        })
 }

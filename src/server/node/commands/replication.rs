@@ -45,7 +45,8 @@ use data::{
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
     before they are on disk; start the nodes with --fsync always";
-const HAS_SHARDS: &str = "ERR this cluster has several shards; follow each one on its cluster port, or save all with quorate backup";
+const HAS_SHARDS: &str = "ERR this cluster has several shards; follow each one on its cluster port, or save all \
+    with quorate backup";
 const SLOTS_ARRIVE: &str = "TRYAGAIN slots are moving to this shard, so a snapshot may lack keys; wait for that, or \
     use quorate backup";
 const NOT_SERVING: &str = "TRYAGAIN this node is joining or leaving its cluster, or lacks its data";
@@ -267,7 +268,7 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
         return Err(Fixed(INCOMPLETE));
     } else if tables.metadata.following().standing() == Standing::Copying {
         return Err(Fixed(NO_COPY));
-    } else if handshake.wants_dump(&request)
+    } else if handshake.wants_dump(matches!(request, Request::Sync))
         && tables.metadata.sharded().is_some_and(awaits_weaker_keys)
     {
         return Err(Fixed(SLOTS_ARRIVE));

@@ -336,19 +336,13 @@ impl Node {
             Frame::Memory { .. } => self.on_memory(from, frame),
             Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
-            Frame::AskWeakerKeys { id } => {
-                let has_keys = self.has_keys_of_weaker_levels();
-                self.links.send(link, &Frame::WeakerKeys { id, has_keys });
-            }
+            Frame::AskWeakerKeys { id } => on_ask_weaker_keys(self, link, id),
             Frame::Kill { id, options } => self.on_kill(now, (from, id), options)?,
             Frame::Pause { id, ms, all } => {
                 let mode = if all { PauseMode::All } else { PauseMode::Write };
                 self.clients.client_pause.on_pause(now.mono, (from, id), (mode, Millis(ms)));
             }
-            Frame::Unpause { id } => {
-                let clients = &mut self.clients;
-                clients.client_pause.on_unpause((from, id), &mut self.peers, &mut clients.table);
-            }
+            Frame::Unpause { id } => on_unpause(self, from, id),
             Frame::Formation { directory_ids } => {
                 if self.with_cluster(now, |cluster, batch, _| {
                     cluster.handle_bootstrapped(directory_ids, batch)
@@ -482,4 +476,14 @@ fn prefetch(store: &Store, frames: &[u8], limit: usize) -> usize {
     });
     store.prefetch(keys);
     size
+}
+
+fn on_ask_weaker_keys(node: &mut Node, link: LinkId, id: u64) {
+    let has_keys = node.has_keys_of_weaker_levels();
+    node.links.send(link, &Frame::WeakerKeys { id, has_keys });
+}
+
+fn on_unpause(node: &mut Node, from: NodeId, id: u64) {
+    let clients = &mut node.clients;
+    clients.client_pause.on_unpause((from, id), &mut node.peers, &mut clients.table);
 }

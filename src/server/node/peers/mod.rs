@@ -64,10 +64,24 @@ pub(crate) struct Peer {
     pub(crate) callers: Callers,
     pub(crate) users: UsersReports,
     pub(crate) health: HealthReports,
-    pub(crate) inquiry: weaker_keys::Inquiry,
+    pub(crate) inquiry: Inquiry,
     /// Set by `Busy` frames, and cleared by a ping, which shows that the turn has ended.
     pub(crate) long_turn: Option<long_turn::LongTurn>,
     pub(crate) welcomed_at: WelcomedAt,
+}
+
+/// The last question about [`weaker_keys`] on the dialed link, and its answer. Questions are numbered from 1.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Inquiry {
+    asked: u64,
+    answered: u64,
+    has_keys: bool,
+}
+
+impl Inquiry {
+    pub(crate) const fn on_answer(&mut self, id: u64, has_keys: bool) {
+        (self.answered, self.has_keys) = (id, has_keys);
+    }
 }
 
 /// When a peer has welcomed this node on the current link.
@@ -96,7 +110,7 @@ impl Peer {
             callers: Callers::default(),
             users: UsersReports::default(),
             health: HealthReports::default(),
-            inquiry: weaker_keys::Inquiry::default(),
+            inquiry: Inquiry::default(),
             long_turn: None,
             welcomed_at: WelcomedAt(now.mono),
         }
@@ -135,7 +149,7 @@ impl Peer {
         self.users.received = None;
         self.health.received = None;
         self.health.better_since = None;
-        self.inquiry = weaker_keys::Inquiry::default();
+        self.inquiry = Inquiry::default();
     }
 
     /// Drops the answers for the peer's earlier link, after the peer has dialed a new one or restarted.

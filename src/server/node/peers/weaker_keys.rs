@@ -11,26 +11,12 @@ use cluster::Cluster;
 /// The version that has introduced [`Frame::AskWeakerKeys`].
 const SINCE: Protocol = Protocol(22);
 
-/// The last question and answer on the link that this node has dialed. Questions are numbered from 1.
-#[derive(Clone, Copy, Debug, Default, Hash)]
-pub(crate) struct Inquiry {
-    asked: u64,
-    answered: u64,
-    has_keys: bool,
-}
-
 /// What the connected members have answered.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Answers {
     /// The last question that all of them have answered, or 0 if they are no majority.
     pub(crate) up_to: u64,
     pub(crate) has_keys: bool,
-}
-
-impl Inquiry {
-    pub(crate) const fn on_answer(&mut self, id: u64, has_keys: bool) {
-        (self.answered, self.has_keys) = (id, has_keys);
-    }
 }
 
 /// Sends the question `id` to the connected members that have not got it, and returns the answers so far.

@@ -1,6 +1,5 @@
 //! What a replica says about itself with REPLCONF, before it asks for the stream.
 
-use super::Request;
 use base::proto::{Args, integer, reply::ReplyWriter};
 use data::{
     command::{
@@ -39,9 +38,8 @@ pub(crate) struct Handshake {
 impl Handshake {
     /// Whether the client saves the keys to a file, as `redis-cli --rdb` does. Before Redis 6.2, that program sends
     /// SYNC without `rdb-only`. A replica that uses SYNC differs in that it names its port.
-    pub(crate) const fn wants_dump(&self, request: &Request) -> bool {
-        !self.is_filtered
-            && (self.is_snapshot_only || (matches!(request, Request::Sync) && self.port == 0))
+    pub(crate) const fn wants_dump(&self, is_sync: bool) -> bool {
+        !self.is_filtered && (self.is_snapshot_only || (is_sync && self.port == 0))
     }
 
     /// Applies the options of a REPLCONF request, and replies. ACK and GETACK get no reply, as in Redis.

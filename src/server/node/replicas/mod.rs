@@ -121,7 +121,7 @@ impl Replicas {
     ) {
         let handshake = self.handshakes.remove(&link).unwrap_or_default();
         let number = strong.feeds.subscriptions.number();
-        let wants_dump = handshake.wants_dump(&request);
+        let wants_dump = handshake.wants_dump(matches!(request, Request::Sync));
         let mut replica = Replica::new(now, link, (request, handshake), number);
         self.questions += u64::from(wants_dump);
         replica.question = wants_dump.then_some(self.questions);

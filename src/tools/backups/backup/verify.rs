@@ -142,8 +142,11 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
         line("raft", &describe_raft(strong));
     }
     let (records, tombstones) = (verified.records, verified.tombstones);
-    let deleted =
-        if tombstones > 0 { format!(", {tombstones} of them tombstones") } else { String::new() };
+    let deleted = if tombstones > 0 && strong.has_weaker_keys() {
+        format!(", {tombstones} of them tombstones")
+    } else {
+        String::new()
+    };
     line("records", &format_args!("{records}{deleted}; a key may have several"));
     line("flushes", &flushes);
     let (promises, drops, copied) = (verified.promises, verified.drops, verified.copied);
