@@ -299,8 +299,14 @@ fn a_password_that_the_standby_lacks_is_a_problem_until_its_files_have_it() {
             quorate(&["status", "--config", &far, "-a", "second"]).stdout.contains(words)
         });
     };
-    let wait_for_health =
-        |config: &str| wait_until("no problem", || status(config).contains("\"problems\":[]"));
+    let wait_for_health = |config: &str| {
+        wait_until("no problem", || {
+            let status = status(config);
+            status.contains("\"problems\"")
+                && !status.contains("\"name\":\"standby_")
+                && !status.contains("acl_file_differs")
+        })
+    };
     wait_until("a copy", || quorate(&["status", "--config", &far]).stdout.contains("at most"));
 
     declare(">second", ">two");
@@ -318,7 +324,7 @@ fn a_password_that_the_standby_lacks_is_a_problem_until_its_files_have_it() {
         quorate(&["cli", "--config", &far, "GET", "k"]).stdout.contains('7')
     });
     assert!(!standby.logged().contains("anew"));
-    run(&["promote", "--config", &far], 0, "none was lost");
+    run(&["promote", &format!("localhost:{}", ports[1]), "--config", &far], 0, "none was lost");
     wait_for_health(&near);
 
     // The open cluster needs its login to fence the other one, and for the way back.

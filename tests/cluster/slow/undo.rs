@@ -135,7 +135,7 @@ fn keys_that_were_overwritten_together_are_no_success_until_all_are_back() {
     assert_eq!(counts(&undo(&nodes, &all)), [20, 0, 0, 0]);
     repeat(&mut client, "GET u:#", 30, "good");
     check(&mut client, &[("SET u:0 new", "OK")]);
-    assert_eq!(counts(&undo(&nodes, &[&all[..3], &flags].concat())), [0, 19, 1, 0]);
+    assert_eq!(counts(&undo_incomplete(&nodes, &[&all[..3], &flags].concat()).0), [0, 19, 1, 0]);
 }
 
 /// A standby receives a small flush in this form.
@@ -229,23 +229,30 @@ fn the_tools_go_on_while_old_files_are_removed() {
     let (mut client, node) = (nodes.client(0), address(&nodes));
     fill(&mut client, "RPUSH", "ballast", "string.rep('j', 1000)", 2000);
     let directory = nodes.directory(0).to_string_lossy().into_owned();
-    thread::scope(|scope| {
-        let tools = scope.spawn(|| {
-            for round in 0..6 {
-                let file = nodes.data.path().join(format!("{round}.backup"));
-                let (file, dir) = (&*file.to_string_lossy(), directory.as_str());
-                let place: &[&str] = if round % 2 == 0 { &["--from", &node] } else { &[dir] };
-                run(&[&["history"], place].concat());
-                run(&[&["backup", "--before", "end", "--with-users"], place, &[file]].concat());
-                run(&["verify", dir]);
-                expect_refusal(&quorate(&["undo", &node, "--yes"]), 2, &["no flush"]);
+    let mut during_checkpoints = |args: &[&str], pause_ms| {
+        thread::scope(|scope| {
+            let tool = scope.spawn(|| quorate(args));
+            for _ in 0..3 {
+                thread::sleep(Duration::from_millis(pause_ms));
+                check(&mut client, &[("SET k v", "OK"), ("SAVE", "OK")]);
             }
-        });
-        while !tools.is_finished() {
-            check(&mut client, &[("SET k v", "OK"), ("SAVE", "OK")]);
-            thread::sleep(Duration::from_millis(150));
+            tool.join().expect("it ends")
+        })
+    };
+    for (round, pause_ms) in [1, 5, 20, 60].into_iter().enumerate() {
+        let file = nodes.data.path().join(format!("{round}.backup")).display().to_string();
+        let place: &[&str] = if round % 2 == 1 { &["--from", &node] } else { &[&directory] };
+        let backup = ["backup", "--before", "end", "--with-users"];
+        for args in [
+            [&["history"], place].concat(),
+            [&backup, place, &[&file]].concat(),
+            vec!["verify", &directory],
+        ] {
+            let outcome = during_checkpoints(&args, pause_ms);
+            assert_eq!(outcome.code, Some(0), "{args:?}: {}", outcome.stderr);
         }
-    });
+        expect_refusal(&during_checkpoints(&["undo", &node, "--yes"], pause_ms), 2, &["no flush"]);
+    }
 }
 
 #[test]
@@ -353,7 +360,7 @@ fn an_undo_does_not_take_its_own_write_for_the_mistake() {
     }
     let events = undo(&nodes, &flags)["events"].clone();
     let earlier = [&flags[..], &["--event", events[1]["name"].as_str().unwrap()]].concat();
-    assert_eq!(counts(&undo_incomplete(&nodes, &earlier).0), [0, 0, 1, 0]);
+    assert_eq!(counts(&undo(&nodes, &earlier)), [0, 0, 1, 0]);
     check(&mut client, &[("GET balance", "7")]);
 }
 

@@ -250,8 +250,8 @@ impl Timeline {
     /// Passes each committed entry with data to `visit`, the oldest first, until that breaks. The walk continues after
     /// gaps and damage. With `since` it begins at the newest checkpoint before that point.
     ///
-    /// If the node removes a file meanwhile, the walk goes on with the files that it has then. Entries that were removed
-    /// before they were read are a gap between the spans.
+    /// If the node removes a file meanwhile, the walk goes on with the files that it has then. Entries that were
+    /// removed before they were read are a gap between the spans.
     ///
     /// # Errors
     /// If the disk fails, or files are removed faster than they can be read.

@@ -122,23 +122,6 @@ pub(crate) fn recover<'a>(
     before: &Before,
     folder: &'a Path,
 ) -> Attempt<'a, Vec<Miss>> {
-    let mut recovery = recover_from_any(group, before, folder)?;
-    // A checkpoint may have replaced the files that had the end when it was looked up.
-    let is_overtaken = |miss: &Miss| miss.kind == MissKind::Outside && *before == Before::End;
-    for _ in 0..REREADS_MAX {
-        if !recovery.as_ref().is_err_and(|misses| misses.iter().any(is_overtaken)) {
-            break;
-        }
-        recovery = recover_from_any(group, before, folder)?;
-    }
-    Ok(recovery)
-}
-
-fn recover_from_any<'a>(
-    group: &'a Group,
-    before: &Before,
-    folder: &'a Path,
-) -> Attempt<'a, Vec<Miss>> {
     let (mut candidates, mut misses) = (Vec::new(), Vec::new());
     for source in &group.sources {
         match before {
@@ -161,7 +144,7 @@ fn recover_from_any<'a>(
         Point::Time(_) => 0,
     });
     for (source, point) in candidates {
-        match recover_from(source, point, folder)? {
+        match recover_from(source, point, *before == Before::End, folder)? {
             Ok(recovery) => {
                 let is_notable =
                     |miss: &&Miss| miss.kind == MissKind::Damaged || *before == Before::End;
@@ -177,12 +160,23 @@ fn recover_from_any<'a>(
     Ok(Err(misses))
 }
 
-fn recover_from<'a>(source: &'a Source, point: Point, folder: &'a Path) -> Attempt<'a, Miss> {
+/// `is_end` means that `point` was the end of the history, so that a later state will do.
+fn recover_from<'a>(
+    source: &'a Source,
+    point: Point,
+    is_end: bool,
+    folder: &'a Path,
+) -> Attempt<'a, Miss> {
     let (proof, mut retry) = (source.prove(), Retry::times(REREADS_MAX, READ_PAUSE));
     loop {
         let (mut files, timeline) = match source.open() {
             Ok(opened) => opened,
             Err(why) => return Ok(Err(Miss::new(source, MissKind::Unreadable, why))),
+        };
+        // A checkpoint may have replaced the files that had the end when it was looked up.
+        let point = match (point, timeline.oldest().filter(|_| is_end)) {
+            (Point::Position(end), Some(oldest)) => Point::Position(end.max(oldest.index + 1)),
+            _ => point,
         };
         let (mut replayer, mut taken) = (Replayer::new(folder, MEMORY_MAX), Ok(()));
         let mut take = |change: Change<'_>| {

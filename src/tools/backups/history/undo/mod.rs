@@ -5,6 +5,7 @@
 //! client's key, and without `--overwrite` it never changes one that a client has written or deleted since.
 
 mod lost;
+mod old_values;
 mod outcome;
 mod period;
 mod rewritten;
