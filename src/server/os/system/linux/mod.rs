@@ -43,7 +43,7 @@ pub(crate) fn may_have_urgent_data(event: &Event) -> bool {
 #[cfg(target_arch = "x86_64")]
 pub(crate) fn has_steady_counter() -> bool {
     let path = "/sys/devices/system/clocksource/clocksource0/current_clocksource";
-    std::fs::read_to_string(path).is_ok_and(|source| source.trim() == "tsc")
+    fs::read_to_string(path).is_ok_and(|source| source.trim() == "tsc")
 }
 
 /// Allows or forbids transparent huge pages, unless `MIMALLOC_ALLOW_THP` or the parent process has decided that.
@@ -83,7 +83,7 @@ mod tests {
             [("redis-server", "redis-server\n"), ("redis-server-8.8.0", "redis-server-8.\n")]
         {
             set_process_name(OsStr::new(name));
-            assert_eq!(std::fs::read_to_string("/proc/thread-self/comm").expect("procfs"), shown);
+            assert_eq!(fs::read_to_string("/proc/thread-self/comm").expect("procfs"), shown);
         }
     }
 }
