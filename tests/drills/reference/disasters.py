@@ -84,6 +84,7 @@ def merge_key(d: Deployment, guide: Section) -> None:
 @follows(PAGE, "rehearse-a-restore")
 def rehearse_restore(d: Deployment, guide: Section) -> None:
     (d.db4.home / "drill.toml").write_text(guide.file("toml"))
+    d.db4.run("unset QUORATE_CONFIG")
     d.db4.run(f"cp -p {d.db1.home}/client.password . && export $(cat {d.db1.home}/s3.env)")
     keys_min = d.db1.call("DBSIZE") // 2
     d.run_at(d.db4, guide.take("restore"))

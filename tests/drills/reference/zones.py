@@ -189,7 +189,7 @@ def check_during_faults(d: Deployment) -> str:
         route(d.near, host, "replace {} dev tun")
 
     plan, leased = list(product((freeze, crash, cut_off), (False, True))), 0
-    seconds = round((len(plan) + 1) * (FAULT_SECONDS + 2 * REST_SECONDS))
+    seconds = round((len(plan) + 1) * (FAULT_SECONDS + 3 * REST_SECONDS))
     check = d.db4.spawn(f"quorate check {NODES} --config {d.db1.etc}/quorate.toml --seconds {seconds} --strict")
     d.machine.stack.callback(check.kill)
     for fault, hits_leader in plan:
