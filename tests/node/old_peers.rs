@@ -53,7 +53,8 @@ fn a_member_that_is_too_old_gets_no_data_until_it_is_upgraded() {
 /// Returns what a node answers to the hello of a member with this version.
 fn refusal(version: Protocol) -> String {
     let mut stage = Stage::new(1, 1);
-    let members = Members::form("localhost:9001", &["localhost:9000".to_owned()]).unwrap();
+    let members =
+        Members::form("localhost:9001", &["localhost:9000".to_owned()]).expect("two members");
     let hello = Hello {
         protocol: PROTOCOL.min(version.0),
         cluster: members.cluster_id(),

@@ -53,7 +53,7 @@ impl Session<'_> {
             return Ok(None);
         }
         // With --into-db, all keys come from one database.
-        let origin = self.flags.into_db.and(plan.lost.databases.first().copied());
+        let origin = self.flags.into_db.and_then(|_| plan.lost.databases.first().copied());
         let mut all = BTreeMap::<StrongDb, Named>::new();
         plan.lost.each(&mut |lost| {
             if rewritten.has(lost.db, &lost.key) {
