@@ -190,7 +190,7 @@ fn systemd_does_not_wait_for_an_empty_node_that_waits_for_its_peers() {
         );
         let text =
             text.replace("OWN", &ports[0].to_string()).replace("OTHER", &ports[1].to_string());
-        std::fs::create_dir(folder.path().join("archive")).expect("a place for tests");
+        fs::create_dir(folder.path().join("archive")).expect("a place for tests");
         let notify = folder.path().join("notify");
         let heard = listen_as_systemd(&notify);
         let _node = spawn(&private_file(folder.path(), "q.toml", &text), &notify);
