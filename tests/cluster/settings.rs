@@ -183,7 +183,8 @@ fn sighup_reloads_what_it_can_and_names_the_rest() {
 
 #[test]
 fn systemd_does_not_wait_for_an_empty_node_that_waits_for_its_peers() {
-    for setting in ["archive = 'archive'\nrestore-if-empty = true", "join = ['localhost:OTHER']"] {
+    let same_list = "join = ['localhost:OWN', 'localhost:OTHER']";
+    for setting in ["archive = 'archive'\nrestore-if-empty = true", same_list] {
         let (folder, ports) = (tempfile::tempdir().expect("a place for tests"), free_ports(2));
         let text = format!(
             "port = OWN\ndata = 'd'\npeers = ['localhost:OWN', 'localhost:OTHER']\n{setting}\n"
