@@ -144,7 +144,7 @@ pub(crate) fn recover<'a>(
         Point::Time(_) => 0,
     });
     for (source, point) in candidates {
-        match recover_from(source, point, folder)? {
+        match recover_from(source, point, *before == Before::End, folder)? {
             Ok(recovery) => {
                 let is_notable =
                     |miss: &&Miss| miss.kind == MissKind::Damaged || *before == Before::End;
@@ -160,12 +160,23 @@ pub(crate) fn recover<'a>(
     Ok(Err(misses))
 }
 
-fn recover_from<'a>(source: &'a Source, point: Point, folder: &'a Path) -> Attempt<'a, Miss> {
+/// `is_end` means that `point` was the end of the history, so that a later state will do.
+fn recover_from<'a>(
+    source: &'a Source,
+    point: Point,
+    is_end: bool,
+    folder: &'a Path,
+) -> Attempt<'a, Miss> {
     let (proof, mut retry) = (source.prove(), Retry::times(REREADS_MAX, READ_PAUSE));
     loop {
         let (mut files, timeline) = match source.open() {
             Ok(opened) => opened,
             Err(why) => return Ok(Err(Miss::new(source, MissKind::Unreadable, why))),
+        };
+        // A checkpoint may have replaced the files that had the end when it was looked up.
+        let point = match (point, timeline.oldest().filter(|_| is_end)) {
+            (Point::Position(end), Some(oldest)) => Point::Position(end.max(oldest.index + 1)),
+            _ => point,
         };
         let (mut replayer, mut taken) = (Replayer::new(folder, MEMORY_MAX), Ok(()));
         let mut take = |change: Change<'_>| {
@@ -189,6 +200,8 @@ fn recover_from<'a>(source: &'a Source, point: Point, folder: &'a Path) -> Attem
             Ok(recovered) => {
                 return Ok(Ok(Recovery { replayer, recovered, slots: timeline.slots(), source }));
             }
+            // Another checkpoint may lead to the point too. If none does, the next reading says what is left.
+            Err(error @ HistoryError::GivenUp(_)) => (Miss::of(source, &error), true),
             Err(error) => {
                 let mut miss = Miss::of(source, &error);
                 let HistoryError::Outside(spans) = &error else { return Ok(Err(miss)) };

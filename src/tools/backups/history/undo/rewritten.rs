@@ -1,0 +1,119 @@
+//! Keys that clients have written since the incident, and that may therefore lack their old content.
+//!
+//! After a flush, SADD, RPUSH or INCR begin with an empty key. The log has only their effect, so it can't tell them
+//! from a write that was meant to replace the key. The tool therefore merges nothing: it names these keys, prints the
+//! command that gets their old values, and fails.
+
+use std::collections::HashMap;
+
+use client::loader::is_incomplete_name;
+use data::{
+    command::value_of,
+    rdb::{self, Value},
+    store::strong::{Change, StrongDb, Tables},
+};
+use node::backup::CommittedEntry;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::window::{KeyId, Window};
+
+/// The keys, each with a digest of its old value until its first write since the incident has been seen.
+#[derive(Default)]
+pub(super) struct Rewritten(HashMap<KeyId, Option<u64>>);
+
+impl Rewritten {
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn has(&self, db: StrongDb, key: &[u8]) -> bool {
+        self.0.contains_key(&KeyId::of(db, key))
+    }
+
+    pub(super) fn add(&mut self, db: StrongDb, key: &[u8], old: Option<&Value>) {
+        self.0.insert(KeyId::of(db, key), old.map(digest));
+    }
+
+    /// Forgets the keys that this entry gives their old values, as an earlier undo does. What clients have done to them
+    /// afterwards is based on those values. `tables` is empty before and after.
+    pub(super) fn follow(
+        &mut self,
+        entry: &CommittedEntry<'_>,
+        window: Option<&Window>,
+        tables: &mut Tables,
+    ) {
+        let (mut created, mut previous) = (HashMap::new(), None);
+        for change in entry.changes() {
+            let Some((db, key)) = change.key() else { continue };
+            let id = KeyId::of(db, key);
+            let is_removal = matches!(change, Change::Delete { .. });
+            // A large value is written under a temporary name, and renamed.
+            if let Some(restored) =
+                previous.take().filter(|_| is_removal && is_incomplete_name(key))
+            {
+                self.0.remove(&restored);
+            }
+            if is_removal || window.is_some_and(|it| !it.is_over(id, entry.stamp.index)) {
+                continue;
+            }
+            let old = self.0.get_mut(&id).and_then(Option::take);
+            previous = old.map(|_| id);
+            match (change, old) {
+                (Change::Put { record, .. }, Some(old)) if !record.is_collection => {
+                    if xxh3_64(record.value.unwrap_or_default()) == old {
+                        self.0.remove(&id);
+                    }
+                }
+                (Change::Put { record, .. }, Some(old)) => {
+                    created.insert(id, (db, key, record.version, old));
+                    tables.apply_at(change, None);
+                }
+                (Change::Edit { .. }, _) if created.contains_key(&id) => {
+                    tables.apply_at(change, None)
+                }
+                _ => {}
+            }
+        }
+        for (id, (db, key, version, old)) in created {
+            if tables.keys.collection_of(db, key).is_some_and(|it| digest(&value_of(it)) == old) {
+                self.0.remove(&id);
+            }
+            tables.apply_at(Change::Delete { db, version, key }, None);
+        }
+    }
+}
+
+/// Whether a set, hash or sorted set has all elements of `old`, as it does once the user has merged them.
+pub(super) fn includes(present: &Value, old: &Value) -> bool {
+    match (hashed_elements(present), hashed_elements(old)) {
+        (Some(mut all), Some(wanted)) if present.kind() == old.kind() => {
+            all.sort_unstable();
+            wanted.iter().all(|element| all.binary_search(element).is_ok())
+        }
+        _ => false,
+    }
+}
+
+fn digest(value: &Value) -> u64 {
+    match (value, hashed_elements(value)) {
+        (Value::String(bytes), _) => xxh3_64(bytes),
+        (_, Some(elements)) => elements.into_iter().fold(0, u64::wrapping_add),
+        (_, None) => xxh3_64(&rdb::dump(value)),
+    }
+}
+
+/// Returns a hash of each element, with its value or score, if the type has no order of its own.
+fn hashed_elements(value: &Value) -> Option<Vec<u64>> {
+    Some(match value {
+        Value::Set(members) => members.iter().map(xxh3_64).collect(),
+        Value::Hash(fields, _) => {
+            let pairs = fields.pairs(0..fields.len());
+            pairs.map(|(field, value)| xxh3_64_with_seed(value, xxh3_64(field))).collect()
+        }
+        Value::SortedSet(members, scores) => {
+            let pairs = members.iter().zip(scores);
+            pairs.map(|(member, score)| xxh3_64_with_seed(member, score.to_bits())).collect()
+        }
+        Value::List(_) | Value::Module(_) | Value::Stream(_) | Value::String(_) => return None,
+    })
+}
