@@ -59,14 +59,14 @@ impl Rewritten {
             let old = self.0.get_mut(&id).and_then(Option::take);
             previous = old.map(|_| id);
             match (change, old) {
-                (Change::Put { record, .. }, Some(old)) if !record.is_collection => {
-                    if xxh3_64(record.value.unwrap_or_default()) == old {
-                        self.0.remove(&id);
-                    }
-                }
-                (Change::Put { record, .. }, Some(old)) => {
+                (Change::Put { record, .. }, Some(old)) if record.is_collection => {
                     created.insert(id, (db, key, record.version, old));
                     tables.apply_at(change, None);
+                }
+                (Change::Put { record, .. }, Some(old))
+                    if xxh3_64(record.value.unwrap_or_default()) == old =>
+                {
+                    self.0.remove(&id);
                 }
                 (Change::Edit { .. }, _) if created.contains_key(&id) => {
                     tables.apply_at(change, None)
