@@ -30,7 +30,7 @@ const OF_OTHERS: &[(&str, &str, &str)] = &[
     ("operate/kubernetes", "Helm", "--no-hooks quorate-members quorate-users shop-quorate"),
     ("operate/kubernetes", "Kubernetes", "data-quorate-1 data-quorate-3"),
     ("operate/redis-server", "Redis", "--sentinel"),
-    ("reference/chart", "Helm and kubectl", "--now --set-file"),
+    ("reference/chart", "Helm and kubectl", "--kube-version --now --set-file"),
     ("reference/commands", "placeholders in the syntax of CONFIG", "name pattern"),
     ("reference/diagnosis", "redis-cli", "--keystats"),
     ("reference/packages", "Debian", "systemd-container"),

@@ -178,18 +178,9 @@ impl Engine {
         match message {
             Message::Raft(bytes) => self.on_raft_message(turn, from, bytes)?,
             Message::Forward { term, incarnation, number, is_behind, wait, requests } => {
-                self.follow_role(turn.tables);
-                if self.log().allowance.holds_writes && !self.has_room_for(requests.len()) {
-                    return Err(NO_MEMORY);
-                }
-                // Ignore requests for an earlier term. Their node sends them to the new leader once it knows that they
-                // were not logged.
-                if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == term) {
-                    let id = RequestId::of_follower(from, incarnation, number);
-                    let block = wait.map(|wait| BlockState::from_wire(now, wait));
-                    let post = &mut self.replicator.post;
-                    check(leader.on_forwarded(id, is_behind, block, requests, post, turn.tables))?;
-                }
+                let id = RequestId::of_follower(from, incarnation, number);
+                let block = wait.map(|wait| BlockState::from_wire(now, wait));
+                self.on_forwarded(turn, term, id, is_behind, block, requests)?;
             }
             Message::Gone { incarnation, number } => {
                 if let Some(leader) = &mut self.leader {
@@ -242,6 +233,26 @@ impl Engine {
             Message::Declined { number } => snapshots.on_declined(now, from, number),
         }
         Ok(Notification::Nothing)
+    }
+
+    fn on_forwarded(
+        &mut self,
+        turn: &mut Turn<'_>,
+        term: Term,
+        id: RequestId,
+        is_behind: bool,
+        block: Option<BlockState>,
+        requests: &[u8],
+    ) -> Result<(), &'static str> {
+        self.follow_role(turn.tables);
+        if self.log().allowance.holds_writes && !self.has_room_for(requests.len()) {
+            return Err(NO_MEMORY);
+        }
+        // Ignore requests for an earlier term. Their node sends them to the new leader once it knows that they were not
+        // logged.
+        let Some(leader) = self.leader.as_mut().filter(|it| it.term == term) else { return Ok(()) };
+        let post = &mut self.replicator.post;
+        check(leader.on_forwarded(id, is_behind, block, requests, post, turn.tables))
     }
 
     fn on_raft_message(

@@ -7,7 +7,8 @@
 //! | `status` | how far this member and its followers have got |
 //! | `applied` | which entries are applied to the tables, and a leader's undo information |
 //! | `detached` | the entries on disk that damage has cut off from the log |
-//! | `disk` | the replay at startup, log writes and checkpoints |
+//! | `disk` | what the disk has, and the replay at startup |
+//! | `writes` | log writes and checkpoints |
 //! | `elections` | whether a majority is electing a leader, and for how long that has failed |
 //! | `log_reader` | the search for entries on disk, for followers that are far behind |
 //! | `merge` | the exchange of detached entries before a disaster recovery start |
@@ -25,5 +26,6 @@ pub(crate) mod replicator;
 pub(crate) mod snapshots;
 pub(crate) mod status;
 pub(crate) mod term_starts;
+mod writes;
 
 pub use applied::changes_between;

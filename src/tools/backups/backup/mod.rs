@@ -173,11 +173,7 @@ impl Backup<'_> {
                 duration(took)
             )
         };
-        match output.path {
-            Some(_) => print(format_args!("{report}")),
-            // The backup itself is on stdout, so the report goes to stderr. A closed stderr is not an error.
-            None => drop(io::stderr().write_all(report.as_bytes())),
-        }
+        print_report(&report, &output);
         skipped.extend((!complete).then_some(origin));
         strict::check(self.strict, skipped)
     }
@@ -397,5 +393,13 @@ fn describe_position(read: &DirectoryScan) -> String {
             format!("{frame} of {} {name}{lost}", home.node)
         }
         None => frame,
+    }
+}
+
+fn print_report(report: &str, output: &OutputFile) {
+    match output.path {
+        Some(_) => print(format_args!("{report}")),
+        // The backup itself is on stdout, so the report goes to stderr. A closed stderr is not an error.
+        None => drop(io::stderr().write_all(report.as_bytes())),
     }
 }

@@ -151,12 +151,8 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
     line("flushes", &flushes);
     let (promises, drops, copied) = (verified.promises, verified.drops, verified.copied);
     if promises + drops + copied > 0 {
-        line(
-            "database 0",
-            &format_args!(
-                "{promises} promises, {drops} dropped records, {copied} changes of copied slots"
-            ),
-        );
+        let changes = format!("{drops} dropped records, {copied} changes of copied slots");
+        line("database 0", &format_args!("{promises} promises, {changes}"));
     }
     if let Some(directory_ids) = &verified.directory_ids {
         let count = verified.home.as_ref().map_or(directory_ids.len(), |home| home.members.len());
