@@ -61,7 +61,7 @@ pub(crate) struct BackupFlags {
     #[arg(long, value_name = "HOST:PORT,...")]
     from: Option<String>,
 
-    /// Copy only these groups of databases; 0 is all strong ones [default: all]
+    /// Copy only these databases; 0 is all strong ones [default: all]
     ///
     /// 1 is the weaker database quorum, and 2 is eventual, which needs all nodes unless it is empty at a majority. In
     /// these two, each key is saved at its own moment. The flag needs a running cluster.

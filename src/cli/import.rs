@@ -20,9 +20,9 @@ Examples:
   redis-cli -h db1 --rdb - | quorate import -       import a snapshot of a server
 
 Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and
-replace keys of the same name. Unsupported keys are left out and listed. Databases keep their numbers
-unless --db or the URL chooses. A file is checked to its end before the first key is written.
-Function libraries are imported too, and replace those of the same name.
+replace keys of the same name. Unsupported keys are left out and listed. Databases keep their
+numbers unless --db or the URL chooses. A file is checked to its end before the first key is
+written. Function libraries are imported too, and replace those of the same name.
 
 Keys that the cluster already has and the source lacks stay, with a warning. --replace-all first
 deletes all keys of the databases that are imported into.

@@ -152,7 +152,7 @@ impl RestoreFlags {
 
 #[derive(Debug, Args)]
 struct SelectionFlags {
-    /// Restore only these groups of databases; 0 is all strong ones [default: all]
+    /// Restore only these; 0 is all strong databases [default: all]
     ///
     /// 1 is the weaker database quorum, and 2 is eventual. The flag needs --to or --rdb.
     #[arg(long, value_enum, value_name = "DB,...", value_delimiter = ',')]

@@ -78,7 +78,8 @@ fn a_dead_member_is_a_warning_and_is_ready_again_only_with_all_keys() {
     let client = nodes.client(0);
     client.send(b"STATUS\n");
     let status = String::from_utf8(client.finish()).expect("text");
-    let line = status.lines().find(|line| line.contains(&name)).expect("it is a member");
+    let is_its_line = |line: &&str| line.starts_with("member") && line.contains(&name);
+    let line = status.lines().find(is_its_line).expect("it is a member");
     assert!(line.contains("not heard for") && !line.contains("behind"), "{line}");
 
     let writes: Vec<String> = (0..500).map(|key| format!("SET k{key} v\n")).collect();

@@ -195,7 +195,7 @@ fn the_numbers_1_and_2_may_be_strong() {
     for file in [&cluster, &one] {
         let (mut new, running) = (Nodes::prepare(1, &flags), Nodes::start_with(1, &flags));
         let told = run(&["restore", file, "--data", &new.directory(0).display().to_string()]);
-        assert!(told.stdout.contains("--strong-databases all"), "{}", told.stdout);
+        assert!(told.stdout.contains("--strong-databases auto"), "{}", told.stdout);
         new.start_all();
         run(&["restore", file, "--to", &address(&running)]);
         assert_eq!([in_each(&new, "GET k"), in_each(&running, "GET k")], [databases; 2]);
@@ -482,7 +482,7 @@ fn an_unused_database_does_not_stop_a_backup_while_a_node_is_down() {
     let backup = |name| quorate(&["backup", "--from", &from, &path(&nodes, name)]);
     let unused = backup("unused");
     assert!(
-        unused.code == Some(0) && unused.stdout.contains("empty at a majority"),
+        unused.code == Some(0) && unused.stdout.contains("nodes are missing"),
         "{}",
         unused.stderr
     );

@@ -93,15 +93,17 @@ impl Standby {
                 Standing::Fenced | Standing::Open => "it does not follow its source yet".to_owned(),
             },
             _ if is_first_shard && self.is_pending(following) => {
-                "standby-of is set, but this cluster is no standby (remove the setting if that is right)"
-                    .to_owned()
+                "standby-of is set, but this cluster is no standby yet".to_owned()
             }
             _ => return None,
         };
         let text = match &self.failures.work {
             Some(failure) => format!("{state}: {failure}"),
             None if self.is_pending(following) => {
-                format!("{state}; it must be unused, and all its nodes need the setting")
+                format!(
+                    "{state}; it becomes one if it is unused, and all its nodes have the setting. If it should not, \
+                     remove the setting"
+                )
             }
             None if self.copies(following) => {
                 format!("{state}; a failure would show in the leader's status and log")

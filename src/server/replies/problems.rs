@@ -73,7 +73,8 @@ impl ClusterProblem {
 impl fmt::Display for ClusterProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Problem { name, text, .. } = &self.problem;
-        let line = format!("{name} at {}: {text}", self.nodes.join(", "));
+        let place = if is_about_others(name) { "seen by" } else { "at" };
+        let line = format!("{name} {place} {}: {text}", self.nodes.join(", "));
         f.write_str(&line.replace(char::is_control, " "))
     }
 }
@@ -104,7 +105,10 @@ mod tests {
     fn problems_about_different_members_stay_apart() {
         let reports =
             [("a:1", "member_down", "c"), ("b:1", "member_down", "c"), ("c:1", "member_down", "a")];
-        assert_eq!(lines(&reports), ["member_down at a:1, b:1: c", "member_down at c:1: a"]);
+        assert_eq!(
+            lines(&reports),
+            ["member_down seen by a:1, b:1: c", "member_down seen by c:1: a"]
+        );
     }
 
     #[test]

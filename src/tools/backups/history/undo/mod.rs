@@ -101,7 +101,7 @@ struct Plan<'a> {
     notes: Vec<String>,
     /// Why the incident may be only a part of the mistake.
     rest: Option<String>,
-    /// Which keys lack their old content after the undo, and how to get it.
+    /// If a collection lacks its old content after the undo: the keys that do, and how to get it.
     incomplete: Option<String>,
 }
 
@@ -413,7 +413,7 @@ impl Session<'_> {
             let verb = if is_preview { "Preview of undoing" } else { "Undoing" };
             print(format_args!("{verb} event {name}: {}\n", report::describe_incident(incident)));
         }
-        let (tallies, rewritten) = if let What::Swap { dbs, .. } = incident.first().what {
+        let (tallies, mut rewritten) = if let What::Swap { dbs, .. } = incident.first().what {
             notes.push(self.swap_back(dbs, incident.is_swapped_back, is_preview)?);
             (plan.tallies.clone(), Rewritten::default())
         } else {
@@ -423,13 +423,15 @@ impl Session<'_> {
             self.create_indexes(plan, is_preview, &mut notes)?;
         let left = tallies.of(Outcome::WrittenSince) + tallies.of(Outcome::DeletedSince);
         notes.extend(self.advise(&tallies, plan));
-        let incomplete = self.describe_rewritten(plan, rewritten).unwrap_or_else(|why| {
+        let incomplete = self.describe_rewritten(plan, &mut rewritten).unwrap_or_else(|why| {
             Some(format!("keys that were written since may lack their old content: {why}"))
         });
         if is_preview {
             notes.extend(incomplete.map(|text| format!("After this undo, {text}")));
-        } else {
+        } else if rewritten.has_collection() {
             plan.incomplete = incomplete;
+        } else {
+            notes.extend(incomplete.map(|text| format!("Note that {text}")));
         }
         if self.flags.json {
             let mut report = tallies.json();

@@ -37,7 +37,7 @@ impl Session<'_> {
     pub(super) fn describe_rewritten(
         &self,
         plan: &mut Plan<'_>,
-        mut rewritten: Rewritten,
+        rewritten: &mut Rewritten,
     ) -> Result<Option<String>, Failure> {
         if rewritten.count() == 0 {
             return Ok(None);

@@ -1,8 +1,9 @@
 //! Keys that clients have written since the incident, and that may therefore lack their old content.
 //!
 //! After a flush, SADD, RPUSH or INCR begin with an empty key. The log has only their effect, so it can't tell them
-//! from a write that was meant to replace the key. The tool therefore merges nothing: it names these keys, prints the
-//! command that gets their old values, and fails.
+//! from a write that was meant to replace the key. The tool therefore merges nothing: it names these keys, and prints
+//! the command that gets their old values. It fails for a collection, but only warns of a string: most strings are
+//! replaced whole, and then lack nothing.
 
 use std::collections::HashMap;
 
@@ -17,9 +18,14 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::window::{KeyId, Window};
 
-/// The keys, each with a digest of its old value until its first write since the incident has been seen.
 #[derive(Default)]
-pub(super) struct Rewritten(HashMap<KeyId, Option<u64>>);
+pub(super) struct Rewritten(HashMap<KeyId, Old>);
+
+struct Old {
+    /// A digest of the old value, until the key's first write since the incident has been seen.
+    digest: Option<u64>,
+    is_collection: bool,
+}
 
 impl Rewritten {
     pub(super) fn count(&self) -> usize {
@@ -31,7 +37,12 @@ impl Rewritten {
     }
 
     pub(super) fn add(&mut self, db: StrongDb, key: &[u8], old: Option<&Value>) {
-        self.0.insert(KeyId::of(db, key), old.map(digest));
+        let is_collection = old.is_none_or(|old| old.kind().is_some());
+        self.0.insert(KeyId::of(db, key), Old { digest: old.map(digest), is_collection });
+    }
+
+    pub(super) fn has_collection(&self) -> bool {
+        self.0.values().any(|old| old.is_collection)
     }
 
     /// Forgets the keys that this entry gives their old values, as an earlier undo does. What clients have done to them
@@ -56,7 +67,7 @@ impl Rewritten {
             if is_removal || window.is_some_and(|it| !it.is_over(id, entry.stamp.index)) {
                 continue;
             }
-            let old = self.0.get_mut(&id).and_then(Option::take);
+            let old = self.0.get_mut(&id).and_then(|old| old.digest.take());
             previous = old.map(|_| id);
             match (change, old) {
                 (Change::Put { record, .. }, Some(old)) if record.is_collection => {
