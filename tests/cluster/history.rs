@@ -51,12 +51,12 @@ fn mark(nodes: &Nodes, name: &str) -> String {
     report["events"][0]["time"].as_str().expect("a time").to_owned()
 }
 
-/// Pastes the command that `quorate history` has printed into a shell, and checks its exit code.
-fn undo(report: &Json, code: i32) {
+/// Pastes the command that `quorate history` has printed into a shell.
+fn undo(report: &Json) {
     let command = report["undo"][0].as_str().expect("a command").replacen("quorate", "\"$0\"", 1);
     let output = Command::new("sh").args(["-c", &command, env!("CARGO_BIN_EXE_quorate")]).output();
     let output = output.expect("a shell");
-    assert_eq!(output.status.code(), Some(code), "{command}: {output:?}");
+    assert!(output.status.success(), "{command}: {output:?}");
 }
 
 /// The printed commands used to share a file name, so the second undo restored the file of the first.
@@ -72,7 +72,7 @@ fn the_printed_command_can_be_pasted_for_one_mistake_after_another() {
             ["OK"; 2]
         );
         let report = listed(&[place, &["--match=-it's $x*"]].concat(), 3 * at + 2).to_string();
-        undo(&serde_json::from_str(&report.replace("HOST:PORT", &node)).unwrap(), 0);
+        undo(&serde_json::from_str(&report.replace("HOST:PORT", &node)).unwrap());
         assert_eq!(client.ask(&format!("GET {key}")), at.to_string());
     }
 }
@@ -89,7 +89,7 @@ fn the_printed_commands_undo_a_mass_deletion_and_a_flush() {
     let report = listed(&["--from", &from], 1);
     let event = &report["events"][0];
     assert_eq!([&event["keys"], &event["prefix"]], [&json!(300), &json!("user:")]);
-    undo(&report, 0);
+    undo(&report);
     assert_eq!(client.ask("DBSIZE"), "300");
 
     assert_eq!(client.ask("FLUSHALL"), "OK");
@@ -98,8 +98,7 @@ fn the_printed_commands_undo_a_mass_deletion_and_a_flush() {
     let report = listed(&["--from", &from], 3);
     let event = &report["events"][1];
     assert_eq!([&event["command"], &event["user"]], ["FLUSHALL", "default"]);
-    // One key was written again.
-    undo(&report, 1);
+    undo(&report);
     assert_eq!([client.ask("DBSIZE"), client.ask("GET user:0")], ["300", "newer"]);
 }
 
@@ -199,7 +198,7 @@ fn shards_are_recovered_in_one_step_from_the_cluster_and_from_their_archive() {
     let flushed = path(&first, "flushed");
     run(&["backup", "--from", &from, &flushed, "--before", &Vec::from_iter(positions).join(",")]);
     assert_eq!(keys_of(&flushed).len(), 602);
-    undo(&report, 0);
+    undo(&report);
     assert_eq!(client.ask("DBSIZE"), "602");
     let refused = quorate(&["backup", "--from", &from, &path(&first, "none"), "--before", "5"]);
     expect_refusal(&refused, 2, &["each shard has its own log"]);

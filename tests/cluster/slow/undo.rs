@@ -90,7 +90,7 @@ fn a_deletion_in_batches_is_no_success_until_all_are_undone() {
     assert_eq!(numbers, [130, 172]);
     check(&mut client, &[("DEL lock", "1")]);
     let flags = Vec::from_iter(advice.split_whitespace());
-    assert_eq!(counts(&undo_incomplete(&nodes, &flags).0), [172, 130, 1, 0]);
+    assert_eq!(counts(&undo(&nodes, &flags)), [172, 130, 1, 0]);
     assert_eq!(counts(&undo(&nodes, &["--event", &event])), [0, 130, 0, 0]);
     check(
         &mut client,
@@ -98,7 +98,7 @@ fn a_deletion_in_batches_is_no_success_until_all_are_undone() {
     );
     // Without --until, a key that came back and was deleted again stays deleted.
     assert_eq!(
-        counts(&undo_incomplete(&nodes, &[&flags[..3], &["--match", "user:*"]].concat()).0),
+        counts(&undo(&nodes, &[&flags[..3], &["--match", "user:*"]].concat())),
         [1, 301, 1, 1]
     );
 }
@@ -135,7 +135,7 @@ fn keys_that_were_overwritten_together_are_no_success_until_all_are_back() {
     assert_eq!(counts(&undo(&nodes, &all)), [20, 0, 0, 0]);
     repeat(&mut client, "GET u:#", 30, "good");
     check(&mut client, &[("SET u:0 new", "OK")]);
-    assert_eq!(counts(&undo_incomplete(&nodes, &[&all[..3], &flags].concat()).0), [0, 19, 1, 0]);
+    assert_eq!(counts(&undo(&nodes, &[&all[..3], &flags].concat())), [0, 19, 1, 0]);
 }
 
 /// A standby receives a small flush in this form.
@@ -205,6 +205,9 @@ fn keys_that_were_written_again_are_no_success_and_their_old_values_can_be_had()
     merge.for_each(|line| drop(client.ask(&line.replace("15", "14").replace("tags", "tags*"))));
     check(&mut client, &[("SCARD tags*", "4")]);
     assert_eq!(counts(&undo(&nodes, &["--match", "tags*"])), [0, 0, 1, 0]);
+    // A string is named too, but is no failure.
+    let notes = undo(&nodes, &["--match", "counter"])["notes"].to_string();
+    assert!(notes.contains("1 key is not back") && notes.contains("--into-db"), "{notes}");
 }
 
 #[test]
@@ -276,7 +279,7 @@ fn keys_that_a_demotion_has_replaced_come_back_on_request() {
     check(&mut nodes.client(0), &[("DEL b", "1")]);
     expect_refusal(&quorate(&["undo", &node, "--yes"]), 2, &["--event"]);
     let event = listed(&["--from", &node], 2)["events"][0]["position"].to_string();
-    assert_eq!(counts(&undo_incomplete(&nodes, &["--event", &event]).0), [2, 0, 1, 1]);
+    assert_eq!(counts(&undo(&nodes, &["--event", &event])), [2, 0, 1, 1]);
     check(&mut nodes.client(0), &[("GET a", "new"), ("GET c", "old"), ("DBSIZE", "2")]);
 }
 
@@ -294,11 +297,11 @@ fn a_flush_is_undone_except_for_what_clients_have_done_since() {
     check(&mut client, &[("DBSIZE", "1")]);
 
     nodes.kill(if nodes.leader() == 1 { 2 } else { 1 });
-    let (report, _) = undo_incomplete(&nodes, &[]);
+    let report = undo(&nodes, &[]);
     assert_eq!(counts(&report), [48, 0, 1, 1]);
     assert_eq!(report["keys"]["deleted_since"], json!([{ "db": 0, "key": "k1" }]));
     check(&mut client, &[("GET k0", "new"), ("PEXPIRETIME k2", "99999999999999"), ("DEL k2", "1")]);
-    assert_eq!(counts(&undo_incomplete(&nodes, &[]).0), [0, 47, 1, 2]);
+    assert_eq!(counts(&undo(&nodes, &[])), [0, 47, 1, 2]);
     check(&mut client, &[("EXISTS k1 k2", "0")]);
     assert_ne!(quorate(&["undo", &node, "--yes", "--strict"]).code, Some(0));
     assert_eq!(counts(&undo(&nodes, &["--overwrite"])), [3, 47, 0, 0]);
