@@ -33,6 +33,8 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
         shrinker.drop_queue_clients();
         shrinker.drop_pubsub_clients();
         shrinker.consider(Case { archive: None, ..shrinker.best.clone() });
+        shrinker.consider(Case { asks_for_dumps: false, ..shrinker.best.clone() });
+        shrinker.consider(Case { like_redis: None, ..shrinker.best.clone() });
         shrinker.consider(Case { has_dumps: false, ..shrinker.best.clone() });
         shrinker.consider(Case { redis_replicas: Vec::new(), ..shrinker.best.clone() });
         shrinker.drop_sessions();

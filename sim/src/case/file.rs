@@ -10,7 +10,7 @@ use super::{Case, Following, ToolFaultKind, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order in which a file lists them.
-const ORDER: [&str; 15] = [
+const ORDER: [&str; 17] = [
     "version",
     "why",
     "seed",
@@ -20,6 +20,8 @@ const ORDER: [&str; 15] = [
     "parties",
     "redis_replicas",
     "has_dumps",
+    "asks_for_dumps",
+    "like_redis",
     "archive",
     "sessions",
     "oversized",

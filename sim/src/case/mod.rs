@@ -69,6 +69,12 @@ pub struct Case {
     /// Whether the nodes write dumps, as under the name `redis-server`. Event simulator only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_dumps: bool,
+    /// Whether the Redis replicas sometimes ask for a one-time dump, as `redis-cli --rdb` does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub asks_for_dumps: bool,
+    /// The seed for the settings that `--like-redis` changes, if members may differ in them. Event simulator only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub like_redis: Option<u64>,
     /// The seed for the settings and failures of an archive in S3, if there is one. Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<u64>,
@@ -199,6 +205,8 @@ impl Case {
         self.pubsub.clear();
         self.redis_replicas.clear();
         self.has_dumps = false;
+        self.asks_for_dumps = false;
+        self.like_redis = None;
         self.archive = None;
         self.oversized = None;
         self.sessions.clear();

@@ -23,7 +23,10 @@ use crate::{
     dialect::records,
     history::{Entry, Outcome},
     node_config::port_of,
-    oracle::{Failure, Kind, Replica, Taken, redis_replica},
+    oracle::{
+        Failure, Kind, Replica, Taken,
+        redis_replica::{self, DumpRequest},
+    },
     trace::EventKind,
 };
 
@@ -33,6 +36,8 @@ const REPLICA_TICK_MS: u64 = 300;
 const REPLICA_TIMEOUT_MS: u64 = 12_000;
 /// Percentage of ticks at which a Redis replica drops its connection, before the final phase.
 const REPLICA_LEAVES_PERCENT: u64 = 4;
+/// Percentage of the connections of a Redis replica that ask for a dump before the final phase, in a case with such.
+const DUMP_PERCENT: u64 = 60;
 
 /// A backup in progress.
 #[derive(Debug)]
@@ -322,7 +327,14 @@ impl World<'_> {
                 self.net.ends[accepted].port = port_of(Port::Cluster, node);
             }
             (replica.node, replica.end, replica.heard_us) = (node, Some(end), now_us);
-            replica.greet(chance.percent(70));
+            let takes_mark = chance.percent(70);
+            let may_ask = self.case.asks_for_dumps && now_us / 1000 < self.case.quiet_at_ms();
+            if replica.wants_dump_us.is_some() || (may_ask && chance.percent(DUMP_PERCENT)) {
+                replica.wants_dump_us = Some(now_us);
+                replica.ask_for_dump(takes_mark, chance.percent(50));
+            } else {
+                replica.greet(takes_mark);
+            }
         } else if replica.heard_us + REPLICA_TIMEOUT_MS * 1000 < now_us {
             self.close_redis_replica(id, true);
         } else if !self.quiet && chance.percent(REPLICA_LEAVES_PERCENT) {
@@ -354,6 +366,15 @@ impl World<'_> {
                 self.note_claim(judged);
             }
             Err(Ending::Refused) => self.close_redis_replica(id, true),
+            Err(Ending::Answered(answer)) => {
+                let request = DumpRequest {
+                    asked_us: self.redis_replicas[id].wants_dump_us.take().unwrap_or(0),
+                    answered_us: self.net.now_us,
+                    no_data_lost: !self.lost && self.disaster_loss == Default::default(),
+                };
+                self.note_claim(request.check(answer, self.case, &self.history));
+                self.close_redis_replica(id, true);
+            }
             Err(Ending::Wrong(what)) => {
                 self.note_claim(Err(redis_replica::malformed(&what)));
                 self.close_redis_replica(id, true);
@@ -384,16 +405,21 @@ impl World<'_> {
         })
     }
 
-    /// Waits until all replicas have the strings of the leader. The cluster must have settled.
+    /// Waits until all replicas have the strings of the leader, also after a last dump. The cluster must have settled.
     pub(super) fn end_redis_replicas(&mut self) -> Result<(), Failure> {
         // A replica may first wait in vain at each node that is gone or no member.
         let patience_ms =
             self.case.config.nodes as u64 * REPLICA_TIMEOUT_MS + self.case.settle_ms();
-        let until_us = self.net.now_us + patience_ms * 1000;
+        let mut until_us = self.net.now_us + patience_ms * 1000;
+        let mut asks_again = self.case.asks_for_dumps;
         while !self.redis_replicas.is_empty() && self.is_led() {
             self.false_claim.take().map_or(Ok(()), Err)?;
             let outcome = self.compare_redis_replicas();
-            if outcome.is_ok() || self.net.now_us > until_us {
+            if outcome.is_ok() && std::mem::take(&mut asks_again) {
+                self.close_redis_replica(0, false);
+                self.redis_replicas[0].wants_dump_us = Some(self.net.now_us);
+                until_us = self.net.now_us + patience_ms * 1000;
+            } else if outcome.is_ok() || self.net.now_us > until_us {
                 return outcome;
             }
             self.advance(COMPARE_MS)?;

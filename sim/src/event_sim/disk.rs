@@ -493,6 +493,9 @@ impl World<'_> {
                 Zone::parse(format!("zone{leader_priority}").as_bytes()).expect("a valid name");
             node.set_settings(Settings { leader_priority, zone, ..*node.settings() });
         }
+        if let Some(seed) = self.case.like_redis {
+            node.set_settings(super::like_redis::settings_of(seed, id, node.settings()));
+        }
         if let Some(file) = self.acl_file(id) {
             node.set_acl_file(self.now(id), None, file);
         }

@@ -63,6 +63,7 @@ mod hangs;
 mod host;
 mod impostor;
 mod indexes;
+mod like_redis;
 mod long_turns;
 mod members;
 mod nemesis;
@@ -311,6 +312,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.check_histories())
                 .and_then(|()| self.create_oversized_index())
                 .and_then(|()| self.write_oversized())
+                .and_then(|()| ending::end_settings(self))
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(

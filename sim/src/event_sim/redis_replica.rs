@@ -1,11 +1,13 @@
 //! A Redis replica that follows a node with PSYNC. It keeps only strings, and ignores the commands on collections.
+//! Between two connections as a replica it may ask for a one-time dump.
 
 use super::net::EndId;
-use crate::oracle::redis_replica::{StringKeys, Write};
+use crate::oracle::redis_replica::{DumpAnswer, StringKeys, Write};
 use base::proto::append_header;
 use data::rdb::{Reader, Value};
 
 const MARK_SIZE: usize = 40;
+const HAS_WEAKER_KEYS: &str = "-ERR an RDB snapshot would lack the keys of the weaker databases";
 
 #[derive(Debug, Default)]
 pub(super) struct RedisReplica {
@@ -16,6 +18,8 @@ pub(super) struct RedisReplica {
     pub(super) heard_us: u64,
     pub(super) unsent: Vec<u8>,
     pub(super) keys: StringKeys,
+    /// When the replica last asked for a dump. It follows no node until that has a [`DumpAnswer`].
+    pub(super) wants_dump_us: Option<u64>,
     received: Vec<u8>,
     phase: Phase,
     /// The replication ID, and the offset up to which `keys` has the stream.
@@ -31,12 +35,16 @@ enum Phase {
     /// Waits for the snapshot at this position.
     Snapshot(String, u64),
     Stream,
+    /// Waits for a one-time dump.
+    Dump,
 }
 
 /// Why a replica closes its connection.
 #[derive(Debug)]
 pub(super) enum Ending {
     Refused,
+    /// A request for a dump has its final answer.
+    Answered(DumpAnswer),
     /// The node has sent something that no Redis would.
     Wrong(String),
 }
@@ -55,6 +63,18 @@ impl RedisReplica {
             self.position.clone().map_or_else(|| ("?".into(), -1), |(id, at)| (id, at as i64 + 1));
         self.send(&["REPLCONF", "capa", if takes_mark { "eof" } else { "psync2" }]);
         self.send(&["PSYNC", &id, &next.to_string()]);
+    }
+
+    /// Asks for a dump on a new connection, with SYNC or else with `REPLCONF rdb-only` and PSYNC.
+    pub(super) fn ask_for_dump(&mut self, takes_mark: bool, uses_sync: bool) {
+        (self.received, self.unsent, self.phase) = (Vec::new(), Vec::new(), Phase::Dump);
+        self.send(&["REPLCONF", "capa", if takes_mark { "eof" } else { "psync2" }]);
+        if uses_sync {
+            self.send(&["SYNC"]);
+        } else {
+            self.send(&["REPLCONF", "rdb-only", "1"]);
+            self.send(&["PSYNC", "?", "-1"]);
+        }
     }
 
     pub(super) const fn is_online(&self) -> bool {
@@ -77,7 +97,7 @@ impl RedisReplica {
         while let Some(after) = match self.phase {
             Phase::Stream => self.take_commands(rest, &mut writes)?,
             _ if rest.first() == Some(&b'\n') => Some(&rest[1..]),
-            Phase::Handshake | Phase::Snapshot(..) => self.take_reply(rest)?,
+            Phase::Handshake | Phase::Snapshot(..) | Phase::Dump => self.take_reply(rest)?,
         } {
             rest = after;
         }
@@ -90,13 +110,16 @@ impl RedisReplica {
         let Some((head, rest)) = line(bytes) else { return Ok(None) };
         let wrong = || Ending::Wrong(format!("the line {head}"));
         match (&self.phase, &head.split(' ').collect::<Vec<_>>()[..]) {
+            (Phase::Dump, _) if head.starts_with(HAS_WEAKER_KEYS) => {
+                return Err(Ending::Answered(DumpAnswer::HasWeakerKeys));
+            }
             _ if head.starts_with('-') => return Err(Ending::Refused),
-            (Phase::Handshake, ["+OK"]) => {}
+            (Phase::Handshake | Phase::Dump, ["+OK"]) | (Phase::Dump, ["+FULLRESYNC", ..]) => {}
             (Phase::Handshake, ["+CONTINUE", ..]) => self.phase = Phase::Stream,
             (Phase::Handshake, ["+FULLRESYNC", id, offset]) => {
                 self.phase = Phase::Snapshot((*id).into(), offset.parse().map_err(|_| wrong())?);
             }
-            (Phase::Snapshot(id, offset), [size]) => {
+            (Phase::Snapshot(..) | Phase::Dump, [size]) => {
                 // Like Redis, the replica looks for the mark only at the end of what it has received.
                 let split = match size.strip_prefix("$EOF:").filter(|mark| mark.len() == MARK_SIZE)
                 {
@@ -104,8 +127,11 @@ impl RedisReplica {
                     None => rest.split_at_checked(count('$', size).ok_or_else(wrong)?),
                 };
                 let Some((file, rest)) = split else { return Ok(None) };
-                self.position = Some((id.clone(), *offset));
-                self.keys = load(file).map_err(|error| Ending::Wrong(error.to_string()))?;
+                let keys = load(file).map_err(|error| Ending::Wrong(error.to_string()))?;
+                let Phase::Snapshot(id, offset) = &self.phase else {
+                    return Err(Ending::Answered(DumpAnswer::Served));
+                };
+                (self.position, self.keys) = (Some((id.clone(), *offset)), keys);
                 (self.phase, self.db) = (Phase::Stream, 0);
                 self.acknowledge();
                 return Ok(Some(rest));

@@ -1,7 +1,9 @@
 //! Checks the Redis replicas that follow a node with PSYNC.
 //!
 //! - A replica applies a SET only after some member has committed it. So it never sees a write that is undone.
-//! - In the end it has the strings of the leader, with their expiry times.
+//! - In the end it has the strings of the leader, with their expiry times. It gets there only if its requests for
+//!   one-time dumps are answered.
+//! - A dump is refused if database 1 certainly has a key, and is not refused for weaker keys that nobody has written.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +13,11 @@ use node::Node;
 use raft::{Index, Payload, Position};
 
 use super::{Failure, Kind};
-use crate::describe;
+use crate::{
+    case::{Case, Op},
+    describe,
+    history::Entry,
+};
 
 const ORACLE: &str = "replica";
 
@@ -65,6 +71,60 @@ impl Writes {
             None => Ok(()),
         }
     }
+}
+
+/// The answers to a request for a dump after which a client does not try again.
+#[derive(Clone, Copy, Debug)]
+pub enum DumpAnswer {
+    HasWeakerKeys,
+    Served,
+}
+
+/// A request for a one-time dump.
+#[derive(Debug)]
+pub struct DumpRequest {
+    pub asked_us: u64,
+    pub answered_us: u64,
+    pub no_data_lost: bool,
+}
+
+impl DumpRequest {
+    /// Checks the answer, unless the case has shards or starts from backups: `history` then does not tell the keys.
+    pub fn check(&self, answer: DumpAnswer, case: &Case, history: &[Entry]) -> Result<(), Failure> {
+        if case.shards.is_some() || !case.config.restored.is_empty() {
+            return Ok(());
+        }
+        let steps = case.workload.steps.iter().filter(|step| step.at_ms * 1000 <= self.answered_us);
+        let sent = Vec::from_iter(steps.flat_map(|step| {
+            let db = step.db.unwrap_or(case.workload.databases[step.client]);
+            step.ops.iter().map(move |op| (db, op))
+        }));
+        let wrong = match answer {
+            DumpAnswer::HasWeakerKeys => {
+                let mut all = history.iter().map(|entry| (entry.db, &entry.op)).chain(sent);
+                let may_have_keys = all.any(|(db, op)| matches!(db, 1 | 2) && !op.is_read());
+                (!may_have_keys).then(|| "a refusal for weaker keys that nobody has written".into())
+            }
+            // A member of the oldest protocol can't be asked.
+            DumpAnswer::Served if case.config.has_old_nodes() || !self.no_data_lost => None,
+            DumpAnswer::Served => {
+                let is_earlier = |entry: &&Entry| entry.end_us.is_some_and(|us| us < self.asked_us);
+                let sets = history.iter().filter(is_earlier).filter(|entry| {
+                    entry.db == 1 && matches!(entry.op, Op::Set { .. }) && entry.wrote()
+                });
+                let stays = |key: &&str| !sent.iter().any(|(db, op)| may_delete(*db, op, key));
+                let key = sets.filter_map(Entry::key).find(stays);
+                key.map(|key| format!("a dump although database 1 has the key {key}"))
+            }
+        };
+        wrong.map_or(Ok(()), |what| Err(malformed(&what)))
+    }
+}
+
+/// Whether a request in `db` may remove `key` from database 1.
+fn may_delete(db: u8, op: &Op, key: &str) -> bool {
+    let names_key = *op == Op::FlushDb || op.keys().contains(&key);
+    *op == Op::FlushAll || (db == 1 && op.deletes() && names_key)
 }
 
 pub fn strings_of(node: &Node) -> StringKeys {

@@ -80,7 +80,8 @@ subjects! {
         /// Each term has one leader, which has all committed entries. All members commit the same entries, and reach
         /// the same keys. Damage loses no entry that has an intact copy, and none at all without an operator.
         "log",
-        /// A Redis replica applies only committed writes, and ends with the leader's strings.
+        /// A Redis replica applies only committed writes, and ends with the leader's strings. A request for a
+        /// one-time dump is answered. It is refused if database 1 has keys, but not for keys that nobody has written.
         "replica",
         /// A dump has the strings of one committed state, and no append-only file stays that lacks a write.
         "dump",
@@ -118,6 +119,7 @@ subjects! {
         /// A node names a problem if it has refused its clients for ten seconds, has no complete copy, or is open
         /// beside its open source. Refusals don't count in the last stage of the node's removal, or while any link is
         /// slowed by a quarter of the request timeout or more. It lists no problem of a member that it does not reach.
+        /// In the end it names `settings_differ` exactly if clients can notice that the members differ.
         "status",
         /// After the faults, all nodes serve requests again. Database 1 may wait for the only members that have a
         /// horizon, if they stay down and the waiting node reports `catch_up_blocked`.

@@ -80,3 +80,20 @@ fn database_1_serves_again_when_the_only_holder_of_a_horizon_is_removed_as_dead(
     case.faults.push(Fault { when, for_ms: 0, kind: FaultKind::Death { node: 0, fatal: false } });
     assert_eq!(oracle_with(&case, None), None);
 }
+
+#[test]
+fn the_status_shows_that_members_differ_in_their_settings() {
+    let case = |seed| Case { like_redis: Some(seed), ..counting_case(3000, [2000]) };
+    let cases = Vec::from_iter((0..4).map(case));
+    assert!(cases.iter().all(|case| oracle_with(case, None).is_none()));
+    let is_found = |case| oracle_with(case, Some(Mutant::HidesSettings)) == Some("status");
+    assert!(cases.iter().any(is_found));
+}
+
+#[test]
+fn a_dump_is_refused_if_database_1_has_a_key() {
+    let mut case = counting_case(6000, [2000]);
+    (case.redis_replicas, case.asks_for_dumps) = (vec![3000], true);
+    let found = oracle_with(&case, Some(Mutant::DumpLacksWeakerKeys));
+    assert_eq!((found, oracle_with(&case, None)), (Some("replica"), None));
+}

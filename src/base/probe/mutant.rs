@@ -406,6 +406,10 @@ named! {
         HidesProblems => "hides_problems",
         /// The status lists the last problems of a member that is out of reach.
         ListsStaleProblems => "lists_stale_problems",
+        /// A node serves an RDB dump although the weaker databases have keys.
+        DumpLacksWeakerKeys => "dump_lacks_weaker_keys",
+        /// A node does not tell the other members its settings.
+        HidesSettings => "hides_settings",
         /// A standby does not raise its versions above those of its source.
         StandbyKeepsVersions => "standby_keeps_versions",
         /// Undo does not mark the keys that it restores as changed for the search indexes.

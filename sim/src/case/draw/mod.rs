@@ -49,6 +49,9 @@ mod versions;
 mod waits;
 mod workload;
 
+/// Percentage of the seeds whose members may differ in the settings that `--like-redis` changes.
+const LIKE_REDIS_PERCENT: u64 = 15;
+
 /// Overrides what the seeds would draw, for all cases of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
@@ -138,6 +141,8 @@ impl Case {
         if features.has(Feature::Users) {
             users::add_file(&mut case);
         }
+        let may_differ = Chance::new(seed, "like redis", 0).percent(LIKE_REDIS_PERCENT);
+        case.like_redis = (may_differ && operations.is_none()).then_some(seed);
         sessions::limit_heartbeat(&mut case);
         case
     }
@@ -170,6 +175,8 @@ impl Case {
             pubsub: Vec::new(),
             redis_replicas: Vec::new(),
             has_dumps: false,
+            asks_for_dumps: false,
+            like_redis: None,
             archive: None,
             sessions: Vec::new(),
             oversized: None,

@@ -11,6 +11,7 @@ const OUTPUT_PAUSE_MIN: usize = 1024;
 /// A snapshot also takes too long if fewer reads and writes than this are whole.
 const WHOLE_PERCENT_MIN: u64 = 85;
 const DUMPS_PERCENT: u64 = 60;
+const ASKS_FOR_DUMPS_PERCENT: u64 = 50;
 
 pub(super) fn add(case: &mut Case) {
     let (mut chance, config) = (Chance::new(case.seed, "redis replicas", 0), &mut case.config);
@@ -25,4 +26,5 @@ pub(super) fn add(case: &mut Case) {
         case.redis_replicas.push(moment_ms(&mut chance, config, &case.faults));
     }
     case.has_dumps = chance.percent(DUMPS_PERCENT);
+    case.asks_for_dumps = chance.percent(ASKS_FOR_DUMPS_PERCENT);
 }

@@ -214,7 +214,10 @@ impl Node {
             } else if is_due {
                 peer.ask(&Frame::Bulletin { bulletin: &reduced });
             }
-            if is_due && shared >= Some(shared_settings::PROTOCOL) {
+            if is_due
+                && shared >= Some(shared_settings::PROTOCOL)
+                && !planted(Mutant::HidesSettings)
+            {
                 peer.ask(&settings);
             }
         }

@@ -318,7 +318,7 @@ impl Replicas {
                 if replica.alive_at + CUT_OFF_MAX < now {
                     replica.refuse(NO_ANSWER, source.tables, source.table);
                 }
-            } else if answers.has_keys {
+            } else if answers.has_keys && !planted(Mutant::DumpLacksWeakerKeys) {
                 replica.refuse(HAS_WEAKER_KEYS, source.tables, source.table);
             } else {
                 replica.state = State::Queued;
