@@ -426,9 +426,11 @@ impl Keys {
     #[inline(always)]
     pub(super) fn change(&mut self, db: StrongDb, change: impl FnOnce(&mut Database)) {
         let database = &mut self.databases[self.bindings[db.index()].slab_key];
-        self.totals.subtract(&database.counts);
+        let mut totals = self.totals;
+        totals.subtract(&database.counts);
         change(database);
-        self.totals.add(&database.counts);
+        totals.add(&database.counts);
+        self.totals = totals;
     }
 }
 

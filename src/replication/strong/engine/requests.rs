@@ -92,7 +92,7 @@ impl Engine {
 
     /// Serves the blocked clients that are due. They come first: no other request may see a changed key before the
     /// clients blocked on it are served. Returns false if some are left for the next turn.
-    #[inline]
+    #[inline(always)]
     fn serve_due_blocked(&mut self, turn: &mut Turn<'_>, budget: &mut Budget) -> bool {
         let due_at = self.leader.as_ref().and_then(|leader| leader.blocked.next_timer());
         let is_done = due_at.is_none_or(|at| at > turn.now.mono)

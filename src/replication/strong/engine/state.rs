@@ -213,12 +213,17 @@ impl Engine {
     }
 
     /// Drops the leader's state if its term has ended, and creates it if this node has been elected.
+    #[inline]
     pub(super) fn follow_role(&mut self, tables: &mut Tables) {
-        let log = &self.replicator.log;
-        let leads = log.raft.leads();
-        if self.leader.as_ref().map(|leader| leader.term) == leads {
-            return;
+        let leads = self.raft().leads();
+        if self.leader.as_ref().map(|leader| leader.term) != leads {
+            self.change_role(leads, tables);
         }
+    }
+
+    #[cold]
+    fn change_role(&mut self, leads: Option<Term>, tables: &mut Tables) {
+        let log = &self.replicator.log;
         let role = if leads.is_some() { "leads" } else { "no longer leads" };
         tracing::info!(term = log.raft.term().0, "this node {role}");
         reached(if leads.is_some() { Hook::Elected } else { Hook::SteppedDown });

@@ -27,7 +27,7 @@ use base::{
 };
 use data::{
     lua,
-    tx::{Expired, Mode, Options, Outcome, Replies, Stop, Tx, Wait},
+    tx::{Expired, Mode, Options, Replies, Stop, Tx, Wait},
 };
 use raft::Round;
 
@@ -53,10 +53,13 @@ pub(crate) struct Runner<'a> {
 struct Run<'a> {
     job: &'a Job,
     mode: Mode,
-    path: ReplyPath,
-    replies: Replies,
+    path: &'a mut ReplyPath,
+    replies: &'a mut Replies,
     /// Whether the replies go into the entry.
     logs_replies: bool,
+    /// The newest version that its requests have seen.
+    saw: Version,
+    wait: Option<Wait>,
 }
 
 impl Runner<'_> {
@@ -101,6 +104,7 @@ impl Runner<'_> {
     }
 
     /// Calls [`Runner::run_batch`], and lets the driver know meanwhile if the batch is another node's (L14).
+    #[inline(always)]
     fn run_watched(&mut self, turn: &mut Turn<'_>, job: &Job, budget: &mut Budget) -> Option<Wait> {
         let (JobId::Remote(id), Some(watcher)) = (job.id(), self.watcher) else {
             return self.run_batch(turn, job, budget);
@@ -114,48 +118,59 @@ impl Runner<'_> {
     /// Runs as many requests of a batch as fit into the entry that is being built, and sends their replies on their
     /// way. Returns what the batch waits for if it blocks.
     fn run_batch(&mut self, turn: &mut Turn<'_>, job: &Job, budget: &mut Budget) -> Option<Wait> {
-        let (mode, path) = (self.log.leader_mode()?, ReplyPath::of(job));
+        let (mode, mut path) = (self.log.leader_mode()?, ReplyPath::of(job));
         let (requests, _) = job.requests(self.sessions)?;
         if matches!(path, ReplyPath::Origin { .. }) {
             self.leader.origins.record_use(requests);
         }
         self.log.reserve(requests.size());
         let begin = path.log_begin(turn.now.wall_ms, &mut self.log.entry);
-        let replies = job.reply_buffer(self.sessions, &mut self.leader.spare_replies);
-        let mut run = Run { job, mode, path, replies, logs_replies: !begin.is_empty() };
-        let mut saw = Version::NONE;
+        let mut replies = job.reply_buffer(self.sessions, &mut self.leader.spare_replies);
+        let mut run = Run {
+            job,
+            mode,
+            path: &mut path,
+            replies: &mut replies,
+            logs_replies: !begin.is_empty(),
+            saw: Version::NONE,
+            wait: None,
+        };
         // A client that a request unblocks is served before the next request.
-        let (stop, wait) = loop {
-            let (stop, outcome) = self.run_requests(turn, &mut run)?;
-            saw = saw.max(outcome.saw);
-            budget.add_outcome(&outcome);
+        let stop = loop {
+            let stop = self.run_requests(turn, &mut run, budget)?;
             if stop != Stop::Ready
                 || !(planted(Mutant::WakesLate) || self.serve_blocked(turn, Instant::ZERO, budget))
             {
-                break (stop, outcome.wait);
+                break stop;
             }
             run.path.log_unblocked(&mut self.log.entry);
         };
+        let Run { saw, wait, .. } = run;
 
         // A follower learns from notes without a reply that this shard does not serve its first request.
         let is_refused = job.is_refused(stop, turn.tables);
-        let tells_follower = is_refused && matches!(run.path, ReplyPath::Follower { .. });
-        if run.replies.is_empty() && !tells_follower {
+        let tells_follower = is_refused && matches!(path, ReplyPath::Follower { .. });
+        if replies.is_empty() && !tells_follower {
             self.log.entry.drain(begin);
-            self.return_nothing(turn, run, stop, is_refused);
+            self.return_nothing(turn, &path, replies, stop, is_refused);
             return wait;
         }
         let logged_size = self.log.entry.len() - begin.start;
-        budget.add(&run.replies, logged_size);
-        self.return_replies(turn, run, (logged_size == 0).then_some(saw));
+        budget.add(&replies, logged_size);
+        self.return_replies(turn, job, path, replies, (logged_size == 0).then_some(saw));
         None
     }
 
     /// Runs the next requests in one `Tx`, until the batch ends, the entry is full or a client is unblocked. Returns
     /// `None` if the client no longer waits for them.
     #[inline(always)]
-    fn run_requests(&mut self, turn: &mut Turn<'_>, run: &mut Run<'_>) -> Option<(Stop, Outcome)> {
-        let Run { job, mode, ref mut path, ref mut replies, logs_replies } = *run;
+    fn run_requests(
+        &mut self,
+        turn: &mut Turn<'_>,
+        run: &mut Run<'_>,
+        budget: &mut Budget,
+    ) -> Option<Stop> {
+        let Run { job, mode, ref mut path, ref mut replies, logs_replies, .. } = *run;
         turn.set_client(job.client());
         let (requests, first) = job.requests(self.sessions)?;
         let (common, version) = (turn.options(mode), turn.tables.version());
@@ -186,26 +201,35 @@ impl Runner<'_> {
         end_attribution(attribution, &mut self.log.entry);
         *self.expired += outcome.expired;
         self.log.has_flush |= outcome.has_signed;
-        if let ReplyPath::Client(client) = *path {
+        if let ReplyPath::Client(client) = **path {
             self.feeds.events.on_changed(client, version, outcome.saw);
         }
-        Some((stop, outcome))
+        budget.add_outcome(&outcome);
+        (run.saw, run.wait) = (run.saw.max(outcome.saw), outcome.wait);
+        Some(stop)
     }
 
     /// Handles a batch whose first request has blocked, waits for an index or, if `is_refused`, must be sent again.
-    fn return_nothing(&mut self, turn: &Turn<'_>, run: Run<'_>, stop: Stop, is_refused: bool) {
+    fn return_nothing(
+        &mut self,
+        turn: &Turn<'_>,
+        path: &ReplyPath,
+        replies: Replies,
+        stop: Stop,
+        is_refused: bool,
+    ) {
         *self.wants_turn |= is_refused;
-        match run.path {
+        match *path {
             ReplyPath::Client(client) => {
                 let session = self.sessions.open(client);
                 if stop == Stop::Indexing {
                     session.on_stopped_by_index(turn.tables);
                 }
-                session.replies = run.replies;
+                session.replies = replies;
                 session.is_routed |= is_refused;
             }
             ReplyPath::Origin { origin, number, .. } if is_refused => {
-                let response = Response::Replies(run.replies);
+                let response = Response::Replies(replies);
                 self.leader.origins.respond(Due::Now, origin, number, response);
             }
             ReplyPath::Follower { .. } | ReplyPath::Origin { .. } => {}
@@ -215,9 +239,15 @@ impl Runner<'_> {
     /// Ends a batch's notes, and holds its replies until the next entry is committed. If the batch has logged nothing,
     /// `only_saw` is the newest version that it has seen: the replies then wait for the commit of that, and for a
     /// confirmation (L3, L4).
-    #[inline]
-    fn return_replies(&mut self, turn: &Turn<'_>, run: Run<'_>, only_saw: Option<Version>) {
-        let Run { job, path, mut replies, .. } = run;
+    #[inline(always)]
+    fn return_replies(
+        &mut self,
+        turn: &Turn<'_>,
+        job: &Job,
+        path: ReplyPath,
+        mut replies: Replies,
+        only_saw: Option<Version>,
+    ) {
         self.slow_commands.note(job, &replies);
         if !matches!(path, ReplyPath::Client(_)) {
             replies.timing.ran_at = turn.now.mono;

@@ -329,7 +329,7 @@ impl Replicator {
     }
 
     /// Returns the chunk that the disk should read. The one that `other` wants comes after those for followers.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn poll_read(
         &mut self,
         other: impl FnOnce(usize) -> Option<LogRead>,
