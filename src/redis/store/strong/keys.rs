@@ -426,11 +426,24 @@ impl Keys {
     #[inline(always)]
     pub(super) fn change(&mut self, db: StrongDb, change: impl FnOnce(&mut Database)) {
         let database = &mut self.databases[self.bindings[db.index()].slab_key];
-        let mut totals = self.totals;
-        totals.subtract(&database.counts);
+        self.totals.subtract(&database.counts);
         change(database);
-        totals.add(&database.counts);
-        self.totals = totals;
+        self.totals.add(&database.counts);
+    }
+
+    /// Updates the record of a tree after an edit, with less work than [`Keys::change`] does for the totals.
+    #[inline(always)]
+    pub(super) fn renew(
+        &mut self,
+        db: StrongDb,
+        found: Found,
+        version: Version,
+        sizes: (u64, u64),
+    ) {
+        self.databases[self.bindings[db.index()].slab_key].renew(found, version, sizes);
+        let (totals, growth) = (&mut self.totals, sizes.1.wrapping_sub(sizes.0));
+        totals.stored_bytes = totals.stored_bytes.wrapping_add(growth);
+        totals.resident_bytes = totals.resident_bytes.wrapping_add(growth);
     }
 }
 

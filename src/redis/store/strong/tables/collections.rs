@@ -136,11 +136,7 @@ impl Tables {
             undo.keep(db, record, Kept::Value(SharedValue::Tree(current.head, copy)));
         }
         if stamp.1 == current.stamp.1 {
-            self.keys.change(
-                db,
-                #[inline(always)]
-                |database| database.renew(current.found, stamp.0, (old, size)),
-            );
+            self.keys.renew(db, current.found, stamp.0, (old, size));
         } else {
             let value = &mut SmallVec::<[u8; 32]>::new();
             current.head.value(Storage::Tree { number, size }, value);
