@@ -120,11 +120,13 @@ class Deployment:
         self.clients.give_up(max(complete_until, self.record.safe_until), ended_at)
         self.record.accept_loss(host, complete_until)
 
-    def follow_link_to_standby(self, guide: Section) -> None:
-        """Gives the standby a new copy, if this section says so."""
+    def follow_links(self, guide: Section) -> None:
+        """Gives the standby a new copy, and begins a new archive, if this section says so."""
         if COPY_ANEW in guide.text:
             await_serving(self.near)
             self.run(section(COPY_ANEW))
+        if "begin a new archive" in guide.text:
+            self.configure(self.near, f'archive = "{ARCHIVE}-{time.time_ns()}"')
 
     def await_archive(self) -> None:
         """Waits until the leader has archived all writes so far. Reading the archive each time would take too long."""

@@ -87,7 +87,7 @@ def rehearse_restore(d: Deployment, guide: Section) -> None:
     d.db4.run("unset QUORATE_CONFIG")
     d.db4.run(f"cp -p {d.db1.home}/client.password . && export $(cat {d.db1.home}/s3.env)")
     keys_min = d.db1.call("DBSIZE") // 2
-    d.run_at(d.db4, guide.take("restore"))
+    d.run_at(d.db4, guide.take("restore").replace({ARCHIVE: d.archive}))
     d.db4.run(f"launch {guide.take('drill.toml').text}")
     count = guide.take("DBSIZE").with_any_numbers().replace({"cli ": "cli --no-raw "})
     d.run_at(d.db4, count, lambda output: int(output.split()[-1]) > keys_min)
@@ -125,7 +125,7 @@ class LostDisks:
         d = self.deployment
         await_serving(d.near)
         self.check(leader(d.near), self.verified)
-        d.follow_link_to_standby(guide)
+        d.follow_links(guide)
         d.check()
 
 
@@ -210,7 +210,7 @@ def return_to_earlier_time(d: Deployment, guide: Section) -> None:
     command = guide.take("--before")
     d.run(command, {command.text.split()[-1]: f"{moment:%FT%TZ}", ARCHIVE: d.archive})
     d.run("all# systemctl start quorate\nall# quorate cli GET name\njohn")
-    d.follow_link_to_standby(guide)
+    d.follow_links(guide)
 
 
 def check_closed(hosts: list[Host]) -> None:

@@ -37,7 +37,7 @@ def lose_majority(d: Deployment, guide: Section) -> None:
     # The applications' last writes may not have reached db1.
     d.clients.give_up(began, time.time())
     d.run(guide)
-    d.follow_link_to_standby(guide)
+    d.follow_links(guide)
 
 
 @follows(PAGE, "damaged-files")
@@ -51,7 +51,7 @@ def damage_files(d: Deployment, guide: Section) -> None:
     d.clients.give_up(began, time.time())
     d.run("db1,db2# LC_ALL=C sed -i s/doomed/DOOMED/ /var/lib/quorate/log-*\nall# systemctl start quorate")
     d.run(guide)
-    d.follow_link_to_standby(guide)
+    d.follow_links(guide)
     # The status shows the damage for an hour, or until a restart.
     d.restart_in_turn(d.near)
 
@@ -116,7 +116,7 @@ def diverge(d: Deployment, guide: Section) -> None:
     d.clients.give_up(parted, time.time())
     d.db1.run(f"systemd-run --unit once --uid quorate quorate --config {CONFIG} {guide.inline('--cold-start')}")
     d.run("db2,db3# systemctl start quorate\nall# quorate cli GET side\nearlier")
-    d.follow_link_to_standby(guide)
+    d.follow_links(guide)
     await_serving(d.near)
     d.restart_in_turn(d.near)
 

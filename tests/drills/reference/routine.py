@@ -4,7 +4,7 @@ import dataclasses
 import re
 import time
 
-from deployment import Deployment, follows
+from deployment import ARCHIVE, Deployment, follows
 from guides import Section, section
 from hosts import HTTP_PORT, kill
 from support.cluster import Failed, until
@@ -21,7 +21,7 @@ def monitor(d: Deployment, by_hand: Section, prometheus: Section, archive: Secti
     ready = [name for name in targets if f"\n{prometheus.inline('quorate_ready')} 1\n" in d.hosts[name].get("/metrics")]
     if ready != [host.name for host in d.near]:
         raise Failed(f"of the targets {targets}, only {ready} are ready")
-    d.run(archive)
+    d.run(archive, {ARCHIVE: d.archive})
 
 
 @follows("configuration.md", "change-a-setting", "sizing.md#run-a-cache")
@@ -158,7 +158,7 @@ def set_cluster_back(d: Deployment, guide: Section, words: dict[str, str]) -> No
     d.run(guide, words)
     d.run("all# quorate cli EXISTS later name\n1")
     d.accept_loss(d.db1, began, stopped)
-    d.follow_link_to_standby(guide)
+    d.follow_links(guide)
 
 
 @follows(

@@ -49,7 +49,7 @@ def add_and_remove_shard(d: Deployment, *guides: Section) -> None:
     d.run("db1# /etc/cron.daily/quorate\ndb1# quorate cli MSET a later b later\nOK")
     d.run(restore)
     d.run("all# quorate cli EXISTS a b name\n1")
-    d.follow_link_to_standby(restore)
+    d.follow_links(restore)
     d.clients.start(d.near + d.far)
     d.check()
     d.check_login(db5)
