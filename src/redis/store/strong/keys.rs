@@ -431,19 +431,10 @@ impl Keys {
         self.totals.add(&database.counts);
     }
 
-    /// Updates the record of a tree after an edit, with less work than [`Keys::change`] does for the totals.
+    /// Like [`Keys::change`], for an edit that works on a database in several steps, and keeps the totals itself.
     #[inline(always)]
-    pub(super) fn renew(
-        &mut self,
-        db: StrongDb,
-        found: Found,
-        version: Version,
-        sizes: (u64, u64),
-    ) {
-        self.databases[self.bindings[db.index()].slab_key].renew(found, version, sizes);
-        let (totals, growth) = (&mut self.totals, sizes.1.wrapping_sub(sizes.0));
-        totals.stored_bytes = totals.stored_bytes.wrapping_add(growth);
-        totals.resident_bytes = totals.resident_bytes.wrapping_add(growth);
+    pub(super) fn for_edit(&mut self, db: StrongDb) -> (&mut Database, &mut Totals) {
+        (&mut self.databases[self.bindings[db.index()].slab_key], &mut self.totals)
     }
 }
 

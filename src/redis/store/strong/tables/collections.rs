@@ -110,7 +110,8 @@ impl Tables {
     ) {
         self.show_to_snapshots(db, key, current.found);
         self.announce(db, key, stamp.0);
-        let tree = &mut self.keys.trees_mut(self.keys.slab_key(db))[number];
+        let (database, totals) = self.keys.for_edit(db);
+        let tree = &mut database.trees[number];
         let OldValues { undo, keeps_undo, garbage, .. } = &mut self.old_values;
         let (old, pruned, mut copy) = (tree.size() as u64, &mut garbage.pruned, None);
         if *keeps_undo {
@@ -132,11 +133,13 @@ impl Tables {
         if let Some((copy, step)) = copy {
             std::iter::once(step).chain(steps).for_each(|step| step.apply(tree, pruned));
             size = tree.size() as u64;
-            let record = self.keys.database(db).encoded(current.found).bytes();
+            let record = database.encoded(current.found).bytes();
             undo.keep(db, record, Kept::Value(SharedValue::Tree(current.head, copy)));
         }
         if stamp.1 == current.stamp.1 {
-            self.keys.renew(db, current.found, stamp.0, (old, size));
+            totals.subtract(&database.counts);
+            database.renew(current.found, stamp.0, (old, size));
+            totals.add(&database.counts);
         } else {
             let value = &mut SmallVec::<[u8; 32]>::new();
             current.head.value(Storage::Tree { number, size }, value);
