@@ -49,6 +49,11 @@ fn a_new_directory_with_the_incarnation_of_a_copy_is_not_fenced() {
 }
 
 #[test]
+fn invalidations_do_not_wait_for_a_write_whose_outcome_a_snapshot_hides() {
+    assert_eq!(failure(include_str!("regressions/invalidation_behind_a_hidden_write.json")), None);
+}
+
+#[test]
 fn a_snapshot_on_a_slow_link_stays_within_the_memory_of_the_leader() {
     assert_eq!(failure(include_str!("regressions/snapshot_fills_a_link.json")), None);
 }

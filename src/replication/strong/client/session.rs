@@ -496,9 +496,11 @@ impl Session {
         true
     }
 
-    /// Whether one of the requests may block on a key, or depends on another shard.
+    /// Whether one of the requests may block on a key, depends on another shard, or is hidden by a snapshot, so that it
+    /// may wait until its deadline.
     pub fn may_wait_long(&self) -> bool {
         (matches!(self.attempt, Attempt::Routed) && !planted(Mutant::HoldsInvalidation))
+            || self.is_hidden
             || self.batches.iter().any(|batch| batch.blocks())
     }
 
