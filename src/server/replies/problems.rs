@@ -63,7 +63,8 @@ impl ClusterProblem {
     /// Parses what `Display` writes, which does not say whether the problem is critical.
     pub fn parse(line: &str) -> Option<Self> {
         let (name, rest) = line.split_once(' ')?;
-        let (nodes, text) = rest.strip_prefix("at ")?.split_once(": ")?;
+        let rest = rest.strip_prefix("at ").or_else(|| rest.strip_prefix("seen by "))?;
+        let (nodes, text) = rest.split_once(": ")?;
         let problem = Problem { name: name.to_owned(), critical: false, text: text.to_owned() };
         Some(Self { problem, nodes: nodes.split(", ").map(str::to_owned).collect() })
     }
