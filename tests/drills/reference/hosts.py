@@ -31,7 +31,7 @@ STAND_INS = Path(__file__).with_name("stand_ins.sh")
 MOUNTS = """
     ip link set lo up && hostname "$0"
     mount --bind var /var && mount --bind share /usr/share && mount --bind etc /etc
-    mount -t tmpfs -o size=256m none /var/lib/quorate && mount -t tmpfs none /dev/shm
+    mount -t tmpfs -o size=2g none /var/lib/quorate && mount -t tmpfs none /dev/shm
     echo ready && exec sleep infinity
 """
 
