@@ -51,6 +51,7 @@ mod redis_replicas;
 mod repair;
 mod replies;
 mod revoked_users;
+mod roles;
 mod room;
 mod scans;
 mod script_surroundings;

@@ -372,6 +372,8 @@ named! {
         ReadOnlyStays => "readonly_stays",
         /// A Sentinel port names the first member as the master, whichever one leads.
         NamesFirstMember => "names_first_member",
+        /// A change of role closes no client.
+        KeepsClientsOfOldRole => "keeps_clients_of_old_role",
         /// An archive uses a checkpoint before it has the log that was written during that checkpoint.
         ArchivesCheckpointEarly => "archives_checkpoint_early",
         /// A new leader continues the archive in S3 although its log does not continue the archived one.

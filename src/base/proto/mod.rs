@@ -31,6 +31,10 @@ pub use stored::Stored;
 
 use crate::limits::Limits;
 
+/// The library name of quorate's own tools, whose connections outlast a change of role. They send it with HELLO
+/// SETNAME, which needs no permission and no further request.
+pub const TOOL_NAME: &str = "quorate-tool";
+
 /// Parses the first request in `buf`, which must start at the beginning of a request.
 ///
 /// `eof` says that no more input will follow, which ends a line of text. After [`Step::Incomplete`] the caller must

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use base::proto::append_header;
+use base::proto::{TOOL_NAME, append_header};
 use tool::{
     output::{escape_controls, warn},
     runtime::Socket,
@@ -167,7 +167,7 @@ impl Connection {
     pub fn hello(&mut self, resp3: bool) -> io::Result<Value> {
         let version: &[u8] = if resp3 { b"3" } else { b"2" };
         // Old servers answer HELLO with an error, and then speak RESP2.
-        let hello = self.call_first(&[&b"HELLO"[..], version])?;
+        let hello = self.call_first(&[&b"HELLO"[..], version, b"SETNAME", TOOL_NAME.as_bytes()])?;
         let server = hello.field("server").and_then(Value::text);
         self.server = server.map(|name| String::from_utf8_lossy(name).into_owned());
         Ok(hello)
@@ -322,7 +322,7 @@ mod tests {
                 b"%1\r\n$6\r\nserver\r\n$7\r\nquorate\r\n",
                 b">1\r\n+news\r\n+PONG\r\n",
             ];
-            let sizes = [b"*3\r\n$4\r\nAUTH\r\n$1\r\nu\r\n$1\r\np\r\n".len(), 22, 14];
+            let sizes = [b"*3\r\n$4\r\nAUTH\r\n$1\r\nu\r\n$1\r\np\r\n".len(), 54, 14];
             for (reply, size) in replies.into_iter().zip(sizes) {
                 let mut request = vec![0; size];
                 stream.read_exact(&mut request).expect("a request");
@@ -346,7 +346,8 @@ mod tests {
             Value::Simple("PONG".to_owned())
         );
         let received = server.join().expect("it ends");
-        assert!(received.ends_with("$5\r\nHELLO\r\n$1\r\n3\r\n*1\r\n$4\r\nPING\r\n"), "{received}");
+        let hello = "$5\r\nHELLO\r\n$1\r\n3\r\n$7\r\nSETNAME\r\n$12\r\nquorate-tool\r\n";
+        assert!(received.ends_with(&format!("{hello}*1\r\n$4\r\nPING\r\n")), "{received}");
         connection.call(&["PING"]).expect_err("it has gone");
     }
 }

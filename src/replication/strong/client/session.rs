@@ -96,6 +96,9 @@ pub enum Unblock {
     Left,
     /// CLIENT UNBLOCK.
     Timeout,
+    /// Like `Left`, but the connection ends in place of the reply to a timeout, so that the client sends the command
+    /// again. No other reply may follow that one.
+    Withdrawn,
 }
 
 impl BlockState {
@@ -211,8 +214,8 @@ pub struct Session {
     pub(crate) block: Option<BlockState>,
     /// Whether that command is blocked at the leader, in which case no request deadline applies.
     pub(crate) is_blocked: bool,
-    /// Whether CLIENT UNBLOCK has asked for an error in place of the reply to a timeout.
-    pub(super) wants_error: bool,
+    /// The ending of the block, if it replaces the reply to a timeout.
+    pub(super) ending: Option<Unblock>,
     /// Whether the client has closed its side of the connection, so that none of its commands may block.
     has_left: bool,
     /// See [`crate::Sessions::abandon`].
@@ -489,8 +492,11 @@ impl Session {
 
     /// Records that the client must stop blocking. Returns whether it has a blocking command in progress.
     pub(crate) fn end_block(&mut self, ending: Unblock) -> bool {
-        self.has_left |= ending == Unblock::Left;
-        self.wants_error |= ending == Unblock::Error;
+        self.has_left |= matches!(ending, Unblock::Left | Unblock::Withdrawn);
+        let is_last = self.batches.len() == 1 && self.batches.iter().all(|batch| batch.blocks());
+        if ending == Unblock::Error || (ending == Unblock::Withdrawn && is_last) {
+            self.ending.get_or_insert(ending);
+        }
         let Some(block) = &mut self.block else { return false };
         block.is_expired = true;
         true
@@ -523,9 +529,9 @@ impl Session {
         !self.is_paused && !self.is_blocked
     }
 
-    /// Replaces the nil reply of a timeout with the error that CLIENT UNBLOCK has asked for.
+    /// Replaces the nil reply of a timeout with the error that CLIENT UNBLOCK has asked for, or with nothing.
     #[cold]
-    pub(crate) fn turn_timeout_into_error(&mut self) {
+    pub(crate) fn replace_timeout(&mut self) {
         let style = self.batches.front().map_or(Style::Resp, |batch| batch.requests.context.style);
         let written = |write: fn(&mut ReplyWriter<'_>)| {
             let mut out = OutBuf::new();
@@ -538,9 +544,9 @@ impl Session {
             .any(|nil| nil.pending() == reply)
         {
             self.replies.clear();
-            self.replies.push(
-                written(|to| to.error("UNBLOCKED client unblocked via CLIENT UNBLOCK")).pending(),
-            );
+            let error = written(|to| to.error("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
+            let is_error = self.ending == Some(Unblock::Error);
+            self.replies.push(if is_error { error.pending() } else { &[] });
         }
     }
 
@@ -560,7 +566,7 @@ impl Session {
         self.moment.0 += 1;
         self.has_waited = false;
         self.is_confirmed = false;
-        self.wants_error = false;
+        self.ending = None;
         self.block = None;
         let batch = self.batches.front_mut().expect("it was under way");
         batch.first = end;

@@ -404,8 +404,8 @@ impl Sessions {
         let skipped = self.finished.iter().take_while(|client| !is_finished(client)).count();
         let client = self.finished.drain(..self.finished.len().min(skipped + 1)).nth(skipped)?;
         let session = self.get_mut(client)?;
-        if session.wants_error {
-            session.turn_timeout_into_error();
+        if session.ending.is_some() {
+            session.replace_timeout();
         }
         let Attempt::Over(outcome) = session.attempt else { return None };
         Some((client, session.batches.front()?, &session.replies, outcome))

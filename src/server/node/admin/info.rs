@@ -89,12 +89,9 @@ pub(super) fn join<'n, S>(
     sections: Args<'_>,
     write: impl Fn(S, &mut String),
 ) -> String {
-    let everything = is_named("all", sections) || is_named("everything", sections);
-    let default = is_named("default", sections) || sections.is_empty();
     let mut text = String::new();
     for (name, section) in all {
-        let is_long = matches!(name, "Commandstats" | "Latencystats");
-        if everything || (default && !is_long) || is_named(name, sections) {
+        if is_wanted(name, sections) {
             if !text.is_empty() {
                 text.push_str("\r\n");
             }
@@ -103,6 +100,14 @@ pub(super) fn join<'n, S>(
         }
     }
     text
+}
+
+/// Whether the arguments of INFO ask for the section with this name.
+pub(crate) fn is_wanted(name: &str, sections: Args<'_>) -> bool {
+    let everything = is_named("all", sections) || is_named("everything", sections);
+    let default = is_named("default", sections) || sections.is_empty();
+    let is_long = matches!(name, "Commandstats" | "Latencystats");
+    everything || (default && !is_long) || is_named(name, sections)
 }
 
 fn modules(text: &mut String) {

@@ -50,6 +50,7 @@ mod idle;
 mod locate;
 mod pause;
 mod revocation;
+pub(crate) mod roles;
 
 pub(crate) mod sleep;
 
@@ -98,6 +99,7 @@ pub(crate) struct Clients {
     pub(crate) pauses: pause::Pauses,
     pub(crate) client_pause: client_pause::ClientPause,
     pub(crate) late_hang_ups: late_hang_ups::LateHangUps,
+    pub(crate) roles: roles::Roles,
     pub(crate) idle_check: idle::IdleCheck,
     /// The clients that wait for CONFIG REWRITE.
     pub(crate) rewrites: Vec<Caller>,
@@ -135,6 +137,7 @@ impl Clients {
             pauses: Default::default(),
             client_pause: Default::default(),
             late_hang_ups: Default::default(),
+            roles: Default::default(),
             idle_check: Default::default(),
             rewrites: Vec::new(),
             workspace: Workspace::default(),
@@ -258,6 +261,7 @@ impl Clients {
         self.accounts.acl_files.forget(link);
         self.client_pause.forget(link);
         self.late_hang_ups.forget(link);
+        self.roles.forget(link);
     }
 
     /// Reads the records of users and scripts that have changed.
@@ -348,6 +352,7 @@ impl Clients {
         self.replicas.note_timers(&self.table, due);
         due.maybe(self.sleeps.next_timer());
         self.client_pause.note_timers(due);
+        self.roles.note_timers(due);
         due.maybe(self.accounts.unauthenticated.next_timer());
         due.maybe(self.accounts.admission.next_timer());
         due.maybe(self.accounts.acl_files.retry_at);

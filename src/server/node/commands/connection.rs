@@ -6,12 +6,13 @@ use super::{
     client::checked_name,
     replication,
 };
+use crate::client::roles::Interest;
 use crate::{
     connections::{Connection, Role},
     ports::cluster::ClusterPort,
 };
 use base::probe::{Mutant, planted};
-use base::proto::{Args, Dialect, Style, integer};
+use base::proto::{Args, Dialect, Style, TOOL_NAME, integer};
 use data::{
     acl::{Login, LoginError},
     command::{
@@ -74,8 +75,10 @@ impl<'a> Hello<'a> {
         reply: Reply<'_, '_>,
     ) {
         connection.resp3 = self.is_resp3.unwrap_or(connection.resp3);
-        if let Some(name) = self.name {
-            connection.name = name.into();
+        match self.name {
+            Some(name) if name == TOOL_NAME.as_bytes() => connection.library[0] = name.into(),
+            Some(name) => connection.name = name.into(),
+            None => {}
         }
         if reply.style() != Style::Plain {
             reply.set_style(connection.spoken(Style::Resp));
@@ -119,7 +122,8 @@ pub(super) fn hello<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_
     if let Some(refusal) = refusal.filter(|_| call.connection().speaks_cluster()) {
         return fail(refusal, reply);
     }
-    let role = if replication::own_role(call) == Role::Master { "master" } else { "replica" };
+    let role = replication::tell_role(call, Interest::Unknown);
+    let role = if role == Role::Master { "master" } else { "replica" };
     let (says_redis, zone) = (call.node.settings().says_redis, call.node.settings().zone);
     hello.apply(call.connection(), says_redis, (role, zone.name()), reply);
     Ok(())

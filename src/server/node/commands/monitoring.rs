@@ -4,6 +4,7 @@ use super::{
     call::{Call, Outcome, Reply, ok},
     replication,
 };
+use crate::client::roles::Interest;
 use crate::{
     admin::{
         info::{self, Asker},
@@ -25,7 +26,13 @@ use data::command::{
 const SLOW_LOG_COUNT: usize = 10;
 
 pub(super) fn info<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    let (role, speaks_cluster) = (replication::own_role(call), call.connection().speaks_cluster());
+    let shows_role = info::is_wanted("Replication", args.from(1));
+    let role = if shows_role {
+        replication::tell_role(call, Interest::Asked)
+    } else {
+        replication::own_role(call)
+    };
+    let speaks_cluster = call.connection().speaks_cluster();
     reply.lines(&info::render(
         call.node,
         Asker { now: call.now, role: &role, speaks_cluster },

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | cluster port | the node that CLUSTER SLOTS names | the other nodes that reach the leader |
 //! | main port | every node that serves | none |
-//! | main port with `--sentinel-replicas` | the node that its sentinel names | the other nodes that reach the leader |
+//! | main port with `--sentinel-replicas` | the leader | the other nodes that reach the leader |
 //!
 //! Any other node is a replica whose link is down, as a replica of Redis is when it is cut off. So it fails the check
 //! for `role:master` of a load balancer or a client. So does the main port of a cluster that is not open: each of its
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Node,
-    client::{Holding, wait::Wanted},
+    client::{Holding, roles::Interest, wait::Wanted},
     connections::{Role, state::Caller},
     peers::Service,
     ports::directory::Mode,
@@ -105,7 +105,7 @@ pub(super) fn replicas<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
 }
 
 pub(super) fn role<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    match own_role(call) {
+    match tell_role(call, Interest::Asked) {
         // A master lists only Redis replicas, and no members, because every node accepts writes.
         Role::Master => {
             let (replicas, table) = (&call.node.clients.replicas, &call.node.clients.table);
@@ -284,6 +284,21 @@ fn awaits_weaker_keys(ShardState { me, holding, .. }: &ShardState) -> bool {
     owned.among(&holding.levels.owners.slots_of(*me)).len() < owned.len()
 }
 
+/// Like [`own_role`], for a client that may choose its node by the reply, and is closed when that is outdated.
+pub(super) fn tell_role(call: &mut Call<'_>, interest: Interest) -> Role {
+    let role = own_role(call);
+    let has_true_roles = call.node.directory.followers_are_replicas;
+    let is_followed = has_true_roles || call.node.standing() == Standing::Open;
+    if is_followed && !call.connection().speaks_cluster() {
+        call.node.clients.roles.on_told(
+            call.link,
+            (role == Role::Master, interest),
+            has_true_roles,
+        );
+    }
+    role
+}
+
 /// Returns this node's role on the port that the client is connected to.
 pub(super) fn own_role(call: &mut Call<'_>) -> Role {
     let reached = call.client().client_info.addresses.to.ip().to_canonical();
@@ -296,8 +311,9 @@ pub(super) fn own_role(call: &mut Call<'_>) -> Role {
         Some(port) => (Mode::Cluster, port.master(members, directory)),
         None => (Mode::Sentinel, master_of_main_port(call.node, call.now.mono)),
     };
-    // A replica must name a master. Without a leader that is any other member.
-    match master.or_else(|| members.peers().next()) {
+    // A replica must name a master. Without a leader that is the last one, or any other member.
+    let last = || members.peers().find(|id| Some(*id) == call.node.clients.roles.leader);
+    match master.or_else(last).or_else(|| members.peers().next()) {
         Some(member) if member != members.me() => {
             let contact = directory.contact(member, mode, members);
             Role::Replica {
@@ -318,9 +334,10 @@ fn role_in_closed_cluster(node: &Node) -> Role {
     Role::Replica { host, port: port.unwrap_or(0), is_linked }
 }
 
-/// Returns the member that clients of the main port see as master, or `None` if this node does not serve. During an
-/// election it does serve, because requests wait here for the new leader.
-fn master_of_main_port(node: &Node, now: Instant) -> Option<NodeId> {
+/// Returns the member that clients of the main port see as master, if there is one. If all nodes are masters, this one
+/// stays so during an election, because requests wait here for the new leader. Otherwise a leader is the master from
+/// its election on, because the other nodes' sentinels name it before it serves.
+pub(crate) fn master_of_main_port(node: &Node, now: Instant) -> Option<NodeId> {
     let (raft, me) = (node.raft(), node.members.me());
     let is_in_reach = |id: &NodeId| *id == me || node.peers.in_reach().contains(*id);
     match raft.leader().filter(|id| raft.is_serving() && is_in_reach(id)) {
@@ -328,6 +345,7 @@ fn master_of_main_port(node: &Node, now: Instant) -> Option<NodeId> {
         Some(leader) if node.directory.followers_are_replicas => Some(leader),
         Some(_) => Some(me),
         None if node.monitoring.is_leader_overdue(now, &node.setup.timing) => None,
+        None if node.directory.followers_are_replicas && raft.leads().is_none() => None,
         None => (node.votes() && node.peers.have_quorum()).then_some(me),
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! This module owns no state. It calls the components in order, and passes each one what it needs from the others.
 
+use super::roles;
 use crate::{
     Node,
     accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
@@ -155,6 +156,9 @@ impl Node {
             self.run_cluster_port(now);
         }
         self.clients.table.end_turn(now, &mut self.monitoring);
+        if self.directory.followers_are_replicas || !self.clients.roles.is_idle() {
+            roles::close_outdated(self, now);
+        }
         self.forget_closed();
         while let Some(excerpt) =
             self.clients.table.poll_dropped().or_else(|| self.strong.sessions.dropped.pop())

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `clients` | client input, which the folder `commands` executes; measurements, and the bulletins about them |
 //! | `ports` | queries on the sentinel port and the cluster port |
+//! | `roles` | closing clients after a change of role |
 //! | `links` | links between members: their opening, handshake and closing, and peers that restart |
 //! | `frames` | all other frames on those links |
 //! | `voting` | the steps by which this node starts and stops voting |
@@ -28,6 +29,7 @@ mod membership;
 mod memory;
 mod numbering;
 mod ports;
+mod roles;
 mod shards;
 mod users;
 mod voting;

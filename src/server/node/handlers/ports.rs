@@ -79,6 +79,9 @@ impl Node {
             let is_old = |client: &Connection| client.id() <= last && !client.speaks_cluster();
             self.clients.close_those_of_leader("this cluster takes no writes any more", is_old);
         }
+        while let Some(link) = self.sentinel.as_mut().and_then(|it| it.poll_released()) {
+            self.ask_sentinel(now, link, &[]);
+        }
     }
 
     fn update_sentinel(&mut self, now: Now) {

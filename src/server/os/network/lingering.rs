@@ -16,8 +16,9 @@ const TIME_MAX: Millis = Millis(30_000);
 const SILENCE_MAX: Millis = Millis(3000);
 /// How many more bytes may arrive: more than the largest request.
 const SIZE_MAX: usize = 1 << 30;
-/// Maximum number of lingering links. Adding another closes the oldest.
-const LINKS_MAX: usize = 64;
+/// Maximum number of lingering links. Adding another closes the oldest. A change of role may close all clients at
+/// once, so this is the default of `max-clients`. A new connection that lacks room closes the oldest too.
+const LINKS_MAX: usize = 10_000;
 
 #[derive(Debug)]
 struct LingeringClose {

@@ -13,7 +13,10 @@
 //!
 //! This module knows nothing of Raft, peers and data: the node passes it a [`LocalStatus`] and its [`Directory`].
 
-use std::{collections::VecDeque, net::IpAddr};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    net::IpAddr,
+};
 
 use super::directory::Directory;
 use crate::{Action, LinkId, Proof};
@@ -37,6 +40,8 @@ pub(crate) struct Sentinel {
     pub(crate) watch: Watch,
     pub(crate) guard: Guard,
     sessions: Table<Session>,
+    /// The sessions whose requests wait for an election.
+    held: BTreeSet<LinkId>,
     /// Number of connections opened so far, which is also the ID of the last one.
     opened: u64,
     /// Pending actions that close the links that were removed from `sessions`.
@@ -52,6 +57,7 @@ impl Sentinel {
             watch: Watch::new(me, timing),
             guard: Guard::default(),
             sessions: Table::default(),
+            held: BTreeSet::new(),
             opened: 0,
             ended: VecDeque::new(),
             workspace: Workspace::default(),
@@ -138,8 +144,17 @@ impl Sentinel {
         let (name, watch) = (&*self.name, &self.watch);
         let report = Report { name, directory, watch, members, reached: session.reached };
         session.on_bytes(bytes, &mut self.workspace, &report, failover);
-        self.watch.on_asked();
+        if session.is_held {
+            self.held.insert(link);
+        } else if !directory.followers_are_replicas {
+            self.watch.on_asked();
+        }
         self.settle(link);
+    }
+
+    /// Returns a session whose requests have waited for an election that is over now.
+    pub(crate) fn poll_released(&mut self) -> Option<LinkId> {
+        if self.watch.stands_in() { None } else { self.held.pop_first() }
     }
 
     pub(crate) fn on_eof(&mut self, link: LinkId) {
@@ -152,7 +167,7 @@ impl Sentinel {
     }
 
     pub(crate) fn wants_read(&self, link: LinkId) -> bool {
-        self.sessions.get(link).is_some_and(|session| !session.is_closing)
+        self.sessions.get(link).is_some_and(|session| !session.is_closing && !session.has_ended)
     }
 
     pub(crate) fn output(&self, link: LinkId) -> &[u8] {

@@ -44,6 +44,19 @@ impl Report<'_> {
         if self.watch.is_closed() { CLOSED } else { NOBODY }
     }
 
+    /// Whether a request asks for the master or the replicas during an election, while followers are replicas. This
+    /// node can't name itself then, because it would tell the client that it is a replica.
+    pub(super) fn awaits_election(&self, args: Args<'_>) -> bool {
+        let is = |at, name: &str| {
+            args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
+        };
+        let questions = ["get-master-addr-by-name", "master", "masters", "replicas", "slaves"];
+        self.directory.followers_are_replicas
+            && self.watch.stands_in()
+            && is(0, "sentinel")
+            && questions.into_iter().any(|question| is(1, question))
+    }
+
     /// Whether `words`, which follow SENTINEL, ask for an address that this node can't give.
     pub(super) fn lacks_address(&self, words: Args<'_>) -> bool {
         let asks =
@@ -165,8 +178,7 @@ impl Report<'_> {
         write_fields(&fields, reply);
     }
 
-    /// Answers SENTINEL REPLICAS. Without a leader all replicas are reported as down, because during an election every
-    /// node says that it is the master.
+    /// Answers SENTINEL REPLICAS. Without a leader all replicas are reported as down.
     fn replicas(&self, reply: &mut ReplyWriter<'_>) {
         let LocalStatus { leader, in_reach, .. } = self.watch.local_status;
         let (master_host, master_port) = self.address(self.watch.last_named());

@@ -1,7 +1,7 @@
 //! One connection to the sentinel port: requests in, replies and events out.
 //!
-//! Every request is answered at once. Requests have the small limits of a client that has not logged in, and exceeding
-//! a limit closes the connection.
+//! Every request is answered at once, unless it [waits for an election](Report::awaits_election). Requests have the
+//! small limits of a client that has not logged in, and exceeding a limit closes the connection.
 //!
 //! AUTH is answered OK without checking the password. Some clients send the password for the data, some send one for
 //! sentinels, and most send none. All of them must work. Only SENTINEL FAILOVER checks the password.
@@ -22,6 +22,8 @@ use data::{
 
 /// Maximum number of reply bytes that a client may leave unread, which is about a hundred replies.
 const UNREAD_MAX: usize = 32 * 1024;
+/// Maximum number of request bytes that may wait for an election.
+const HELD_MAX: usize = 32 * 1024;
 /// Maximum number of channels and patterns per connection. Redis Sentinel has fewer kinds of events than this.
 const SUBSCRIPTIONS_MAX: usize = 64;
 /// Maximum size of a channel name or pattern, in bytes.
@@ -42,7 +44,9 @@ pub(super) struct Session {
     pub(super) is_closing: bool,
     /// Whether the client's input has ended.
     pub(super) has_ended: bool,
-    /// An unfinished request.
+    /// Whether the first request in `tail` waits for the end of an election.
+    pub(super) is_held: bool,
+    /// An unfinished request, or those that wait.
     tail: Vec<u8>,
     progress: Progress,
     is_resp3: bool,
@@ -63,6 +67,7 @@ impl Session {
             out: OutBuf::new(),
             is_closing: false,
             has_ended: false,
+            is_held: false,
             tail: Vec::new(),
             progress: Progress::default(),
             is_resp3: false,
@@ -89,16 +94,24 @@ impl Session {
     ) {
         let mut input = std::mem::take(&mut self.tail);
         input.extend_from_slice(bytes);
+        self.is_held = false;
         let (mut rest, limits) = (&input[..], &Limits::BEFORE_LOGIN);
         while !self.is_closing && !self.is_overfull() {
             let progress = &mut self.progress;
             match next_request(rest, Dialect::Detect, false, limits, workspace, progress) {
+                Step::Complete { args, .. }
+                    if report.awaits_election(args) && rest.len() <= HELD_MAX =>
+                {
+                    self.is_held = true;
+                    return self.tail = rest.to_vec();
+                }
                 Step::Complete { args, consumed, style } => {
                     self.set_style(style);
                     self.answer(args, report, failover);
                     rest = &rest[consumed..];
                 }
                 Step::Skip { consumed } => rest = &rest[consumed..],
+                Step::Incomplete { .. } if self.has_ended => self.is_closing = true,
                 Step::Incomplete { .. } => return self.tail = rest.to_vec(),
                 Step::Overlong => self.is_closing = true,
                 Step::Broken { error, style }
@@ -113,7 +126,7 @@ impl Session {
     }
 
     pub(super) const fn on_eof(&mut self) {
-        (self.is_closing, self.has_ended) = (true, true);
+        (self.is_closing, self.has_ended) = (!self.is_held, true);
     }
 
     /// Sends an event once for each matching subscription. Returns whether there was any.

@@ -2,7 +2,8 @@
 //!
 //! The leader is named as the master. While there is no leader, a node that hears from a majority names itself, because
 //! requests can wait there until the election ends. That is never announced to subscribers: each node would announce a
-//! different master, and some clients follow whichever sentinel published last.
+//! different master, and some clients follow whichever sentinel published last. If followers are replicas, the
+//! question waits instead.
 //!
 //! A node that has had no leader for too long counts as cut off. It names no master, and disconnects its clients. It
 //! does so before their requests would be refused, because clients ask a sentinel after a broken connection but not
@@ -127,8 +128,12 @@ impl Watch {
         if planted(Mutant::NamesFirstMember) {
             return Some(NodeId(0));
         }
-        let stands_in = self.local_status.can_serve && !self.is_cut_off;
-        self.local_status.leader.or_else(|| stands_in.then_some(self.me))
+        self.local_status.leader.or_else(|| self.stands_in().then_some(self.me))
+    }
+
+    /// Whether an election is in progress, for whose end requests can wait at this node.
+    pub(super) const fn stands_in(&self) -> bool {
+        self.local_status.leader.is_none() && self.local_status.can_serve && !self.is_cut_off
     }
 
     /// Returns the result of `named`, or else the last announced leader, or else this node.

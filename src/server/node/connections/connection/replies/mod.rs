@@ -363,7 +363,7 @@ impl Replies {
     }
 
     /// Returns the number of places: the open ones, and the filled ones after them.
-    pub(super) fn places(&self) -> usize {
+    pub(crate) fn places(&self) -> usize {
         self.places.len()
     }
 
