@@ -38,6 +38,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
         shrinker.consider(Case { has_dumps: false, ..shrinker.best.clone() });
         shrinker.consider(Case { redis_replicas: Vec::new(), ..shrinker.best.clone() });
         shrinker.drop_sessions();
+        shrinker.consider(Case { roles: None, ..shrinker.best.clone() });
         shrinker.consider(Case { oversized: None, ..shrinker.best.clone() });
         shrinker.drop_clients();
         shrinker.drop_faults();

@@ -81,6 +81,8 @@ features! {
     RedisReplicas => "replicas", 30;
     /// Nodes that start from a backup, or from an old data directory.
     Restore => "restore", 16;
+    /// A client that chooses its node by role. In most cases only the leader is a master.
+    Roles => "roles", 20;
     /// SCAN, KEYS and DBSIZE during writes.
     Scans => "scans", 12;
     /// Scripts in place of transactions, and scripts that fail.

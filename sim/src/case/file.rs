@@ -10,7 +10,7 @@ use super::{Case, Following, ToolFaultKind, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order in which a file lists them.
-const ORDER: [&str; 17] = [
+const ORDER: [&str; 18] = [
     "version",
     "why",
     "seed",
@@ -24,6 +24,7 @@ const ORDER: [&str; 17] = [
     "like_redis",
     "archive",
     "sessions",
+    "roles",
     "oversized",
     "shards",
     "following",

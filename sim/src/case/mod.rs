@@ -17,7 +17,7 @@ pub use oversized::{Burst, Costly, Excess, Grouping, LargeWrite, Oversized, Reso
 pub use queues::{Leaving, QUEUE_DB, Queue, QueueConnection, QueueOp};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
-pub use sessions::{Port, Session, Task};
+pub use sessions::{Port, Roles, Session, Task};
 pub use shards::{MoveStep, OlderDisks, Severity, Shards};
 use std::{fmt, ops::Range};
 pub use workload::{Dialect, Step, Then, Torn, Workload, value_of};
@@ -81,6 +81,9 @@ pub struct Case {
     /// In order of time. Event simulator only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sessions: Vec<Session>,
+    /// The roles of the nodes, if a client chooses by them. Event simulator only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub roles: Option<Roles>,
     /// Large writes into little room, at the end of the run. Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oversized: Option<Oversized>,
@@ -210,6 +213,7 @@ impl Case {
         self.archive = None;
         self.oversized = None;
         self.sessions.clear();
+        self.roles = None;
         self.workload.steps.retain(|step| !step.is_backup());
         // In turmoil a dropped connection closes gracefully, which would complete a partial inline command.
         for step in &mut self.workload.steps {

@@ -21,6 +21,14 @@ pub enum Port {
     Sentinel,
 }
 
+/// The roles that the nodes report on their main ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Roles {
+    AllMasters,
+    /// As with `--sentinel-replicas`.
+    True,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Task {
     /// Sends these commands as a pipeline. A word that begins with `0x` stands for bytes in hexadecimal.

@@ -5,8 +5,7 @@
 
 use super::{World, host::Host, net::Event};
 use crate::{
-    case::FaultClass,
-    case::Port,
+    case::{FaultClass, Port, Roles},
     chance::Chance,
     node_config::{MASTER_NAME, member_config, port_of},
     trace::EventKind,
@@ -501,6 +500,9 @@ impl World<'_> {
         }
         if self.case.config.has_sentinel_ports {
             node.set_sentinel(SentinelOptions::new(port_of(Port::Sentinel, id), MASTER_NAME));
+        }
+        if self.case.roles == Some(Roles::True) {
+            node.present_followers_as_replicas();
         }
         node
     }

@@ -579,6 +579,16 @@ impl World<'_> {
     }
 }
 
+/// Waits until the client that chooses by role is right about every node. That client fails the run if it takes too
+/// long.
+pub(super) fn end_roles(world: &mut World<'_>) -> Result<(), Failure> {
+    while world.sessions.mistaken_role().is_some() {
+        world.advance(COMPARE_MS)?;
+        world.false_claim.take().map_or(Ok(()), Err)?;
+    }
+    Ok(())
+}
+
 /// Waits until each member names `settings_differ` exactly if it has to. This step changes settings, so it is the last.
 pub(super) fn end_settings(world: &mut World<'_>) -> Result<(), Failure> {
     let Some(seed) = world.case.like_redis.filter(|_| world.is_led()) else { return Ok(()) };

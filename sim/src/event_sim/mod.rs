@@ -31,6 +31,7 @@ use crate::{
 };
 use base::probe::{Hook, claims::take_heard, take_reached};
 use client::SimClient;
+use data::store::strong::Standing;
 
 use ending::COMPARE_MS;
 use host::Host;
@@ -285,7 +286,7 @@ impl<'c> World<'c> {
         case.pubsub.iter().for_each(|connection| _ = self.plan_pubsub_client(connection));
         case.archive.iter().for_each(|_| self.net.schedule(0, Event::Archive));
         case.redis_replicas.iter().for_each(|at_ms| self.plan_redis_replica(*at_ms));
-        case.sessions.iter().for_each(|session| self.sessions.plan(&mut self.net, session.clone()));
+        self.sessions.plan_all(&mut self.net);
     }
 
     /// Restores the backups of the case before any node starts.
@@ -307,6 +308,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_pubsub())
                 .and_then(|()| self.end_fields())
                 .and_then(|()| self.end_searches())
+                .and_then(|()| ending::end_roles(self))
                 .and_then(|()| self.end_redis_replicas())
                 .and_then(|()| self.end_archives())
                 .and_then(|()| self.check_histories())
@@ -492,10 +494,14 @@ impl<'c> World<'c> {
             lacks_switch: !host.has_lost()
                 && host.node.as_ref().is_some_and(|node| !node.claims().has_switched_databases()),
             has_led: self.passed[id][Hook::Elected as usize] > 0,
+            leads: host.node.as_ref().is_some_and(|node| node.raft().leads().is_some()),
+            led: host.node.as_ref().and_then(|node| {
+                node.claims().serving_leader().filter(|_| node.standing() == Standing::Open)
+            }),
         };
         let nodes = self.hosts.iter().enumerate().map(view).collect();
         let has_lost = self.disaster_loss.last_start_us().is_some();
-        let view = View { now_us: self.net.now_us, nodes, has_lost };
+        let view = View { now_us: self.net.now_us, nodes, has_lost, has_fault: self.faults_on > 0 };
         let judged = self.sessions.wake(id, &mut self.net, &mut self.trace, &view);
         self.note_claim(judged);
     }

@@ -48,7 +48,7 @@ subjects! {
         "pause",
         /// All members have an acknowledged STRONGDATABASES.
         "switch",
-        /// A Sentinel port names a node that has been a leader, or its own.
+        /// A Sentinel port names a node that has been a leader, or its own if all nodes are masters.
         "sentinel",
         /// Every reply has the right form.
         "replies",
@@ -106,6 +106,8 @@ subjects! {
         /// No request to another node fails when one node stops, one link breaks, one disk lags or the members change.
         /// A broken link counts only if the writes under way can reach the next leader before a transfer times out.
         "handover",
+        /// A client that asks for a node's role only when it connects learns a new role within a bound.
+        "roles",
         /// No request fails while nodes are merely busy or overloaded.
         "slowness",
         /// A busy node still notices that others have fallen silent.

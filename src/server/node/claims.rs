@@ -38,6 +38,14 @@ impl Claims<'_> {
             || self.accounts.catalog().is_some_and(|it| it.value(SWITCHED_KEY).is_some())
     }
 
+    /// Returns the leader that serves this node's clients, and its term.
+    #[must_use]
+    pub fn serving_leader(&self) -> Option<(NodeId, u64)> {
+        let raft = self.strong.raft();
+        let serves = self.strong.log().is_serving() && self.peers.service.refusal().is_none();
+        Some((raft.leader().filter(|_| serves)?, raft.term().0))
+    }
+
     /// Returns the stamp of the logged users that this node knows, or 0 if it knows none.
     #[must_use]
     pub fn users_stamp(&self) -> u64 {

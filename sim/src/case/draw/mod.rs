@@ -179,6 +179,7 @@ impl Case {
             like_redis: None,
             archive: None,
             sessions: Vec::new(),
+            roles: None,
             oversized: None,
             shards: None,
             following: None,

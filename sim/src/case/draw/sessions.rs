@@ -2,7 +2,7 @@
 
 use super::queues::{is_wide, moment_ms};
 use crate::{
-    case::{Case, FaultKind, Feature, Features, Port, Session, Task},
+    case::{Case, FaultKind, Feature, Features, Port, Roles, Session, Task},
     chance::Chance,
 };
 
@@ -10,6 +10,8 @@ use crate::{
 const COMMANDS: &str = include_str!("commands.txt");
 /// Minimum outbox size for requests to a strong database.
 pub(super) const OUTBOX_MIN: usize = 4 << 10;
+/// Of the cases with a client that chooses by role, this many have true roles.
+const TRUE_ROLES_PERCENT: u64 = 80;
 
 pub(super) fn add(case: &mut Case, features: Features) {
     let chance = &mut Chance::new(case.seed, "sessions", 0);
@@ -19,6 +21,9 @@ pub(super) fn add(case: &mut Case, features: Features) {
     }
     case.config.has_cluster_ports = features.has(Feature::ClusterPort);
     case.config.has_sentinel_ports = features.has(Feature::SentinelPort);
+    let are_true = Chance::new(case.seed, "true roles", 0).percent(TRUE_ROLES_PERCENT);
+    let roles = if are_true { Roles::True } else { Roles::AllMasters };
+    case.roles = features.has(Feature::Roles).then_some(roles);
     // With shards, a run is longer and has more nodes to visit.
     let rounds = chance.between(2, 5)
         * if case.shards.is_some() && case.following.is_none() { 4 } else { 1 };

@@ -2,26 +2,26 @@
 //!
 //! A session polls its connection, and gives up if the connection ends or its replies take too long.
 
-use base::proto::append_header;
-use data::{command::op::Answer, tx::parse_reply};
-
-use super::net::{EndId, Event, Net, Segment};
+use super::net::{Event, Net};
 use crate::{
     case::{
-        Case, Port, Session, Task,
+        Case, Feature, Port, Session, Task,
         search::{Filter, Format, SearchOp, Shape},
     },
-    node_config::port_of,
     oracle::{Failure, search::Model},
-    trace::{EventKind, Trace},
+    trace::Trace,
 };
+use connection::Connection;
 pub(super) use revocations::SESSION_USER_PREFIX;
+use roles::RoleClient;
 use step::Next;
 pub(super) use step::{NodeView, View};
 use tasks::Progress;
 pub(super) use tasks::Tasks;
 
+mod connection;
 mod revocations;
+mod roles;
 mod searches;
 mod step;
 mod tasks;
@@ -29,6 +29,7 @@ mod tasks;
 pub(super) struct Sessions<'c> {
     case: &'c Case,
     all: Vec<State>,
+    role_client: RoleClient<'c>,
     pub(super) tasks: Tasks<'c>,
 }
 
@@ -36,24 +37,32 @@ enum State {
     Done,
     Open(Box<Progress>, Connection),
     Planned(Session),
-}
-
-struct Connection {
-    end: EndId,
-    received: Vec<u8>,
-    /// Number of commands that were sent and are not answered yet.
-    awaited: usize,
-    until_us: u64,
+    /// Stands for the client that chooses by role, which never ends.
+    WatchingRoles,
 }
 
 impl<'c> Sessions<'c> {
     pub(super) fn new(case: &'c Case) -> Self {
-        Self { case, all: Vec::new(), tasks: Tasks::new(case) }
+        Self { case, all: Vec::new(), role_client: RoleClient::new(case), tasks: Tasks::new(case) }
     }
 
     pub(super) fn plan(&mut self, net: &mut Net, session: Session) {
         net.schedule(session.at_ms * 1000, Event::Session(self.all.len()));
         self.all.push(State::Planned(session));
+    }
+
+    /// Plans the sessions of the case.
+    pub(super) fn plan_all(&mut self, net: &mut Net) {
+        self.case.sessions.iter().for_each(|session| self.plan(net, session.clone()));
+        if self.case.roles.is_some() {
+            net.schedule(roles::POLL_US, Event::Session(self.all.len()));
+            self.all.push(State::WatchingRoles);
+        }
+    }
+
+    /// See [`RoleClient::mistake`].
+    pub(super) fn mistaken_role(&self) -> Option<String> {
+        self.role_client.mistake()
     }
 
     pub(super) const fn search_model(&mut self) -> &mut Model {
@@ -101,7 +110,7 @@ impl<'c> Sessions<'c> {
     }
 
     pub(super) fn are_done(&self) -> bool {
-        self.all.iter().all(|state| matches!(state, State::Done))
+        self.all.iter().all(|state| matches!(state, State::Done | State::WatchingRoles))
     }
 
     /// Begins the session `id`, or polls its connection.
@@ -118,6 +127,12 @@ impl<'c> Sessions<'c> {
                 self.poll(progress, connection, net, trace, view)?
             }
             State::Planned(session) => self.begin(session, net, trace, view),
+            State::WatchingRoles => {
+                self.role_client.poll(net, trace, view)?;
+                self.tasks.used.add_if(Feature::Roles, self.role_client.has_agreed);
+                net.schedule(net.now_us + roles::POLL_US, Event::Session(id));
+                State::WatchingRoles
+            }
         };
         if matches!(self.all[id], State::Open(..)) {
             self.schedule_poll(id, net);
@@ -144,7 +159,7 @@ impl<'c> Sessions<'c> {
         let Some(node) = nodes.find(|node| is_fault || view.nodes[*node].listens) else {
             return State::Done;
         };
-        let mut connection = self.connect(node, session.port, net, view);
+        let mut connection = Connection::open(self.case, (node, session.port), net, view);
         let (progress, commands) = self.tasks.begin(Session { node, ..session }, view);
         connection.send(net, trace, &commands);
         State::Open(Box::new(progress), connection)
@@ -171,56 +186,10 @@ impl<'c> Sessions<'c> {
             Next::Send(commands) => connection.send(net, trace, &commands),
             Next::SendTo(node, commands) => {
                 net.close(connection.end);
-                connection = self.connect(node, Port::Main, net, view);
+                connection = Connection::open(self.case, (node, Port::Main), net, view);
                 connection.send(net, trace, &commands);
             }
         }
         Ok(State::Open(progress, connection))
     }
-
-    fn connect(&self, node: usize, port: Port, net: &mut Net, view: &View) -> Connection {
-        let config = &self.case.config;
-        let (end, accepted) = net.connect(config.nodes + config.clients, node);
-        net.ends[accepted].port = port_of(port, node);
-        net.schedule(net.now_us, Event::Accept(node, view.nodes[node].incarnation, accepted));
-        let until_us = net.now_us + 2 * config.timeout_ms() * 1000;
-        Connection { end, received: Vec::new(), awaited: 0, until_us }
-    }
-}
-
-impl Connection {
-    fn send(&mut self, net: &mut Net, trace: &mut Trace, commands: &[String]) {
-        let mut bytes = Vec::new();
-        for command in commands {
-            append_header(b'*', command.split(' ').count() as u64, &mut bytes);
-            for word in command.split(' ') {
-                let word = from_hex(word).unwrap_or_else(|| word.into());
-                append_header(b'$', word.len() as u64, &mut bytes);
-                bytes.extend(word.iter().chain(b"\r\n"));
-            }
-        }
-        self.awaited = commands.len();
-        trace.record(net.now_us, net.place(self.end), EventKind::Request, self.end as u32, &bytes);
-        net.transmit(self.end, Segment::Bytes(bytes));
-    }
-
-    /// Returns the replies, once all have arrived.
-    fn receive(&mut self, net: &mut Net, trace: &mut Trace) -> Option<Vec<Answer<'static>>> {
-        if net.ends[self.end].inbox.is_empty() {
-            return None;
-        }
-        let bytes = net.read(self.end, usize::MAX);
-        trace.record(net.now_us, net.place(self.end), EventKind::Reply, self.end as u32, &bytes);
-        self.received.extend(bytes);
-        let mut rest = &self.received[..];
-        let answers = (0..self.awaited).map(|_| parse_reply(&mut rest)).collect::<Option<_>>()?;
-        self.received.clear();
-        Some(answers)
-    }
-}
-
-fn from_hex(word: &str) -> Option<Vec<u8>> {
-    let digits = word.strip_prefix("0x")?;
-    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    (0..digits.len()).step_by(2).map(byte).collect()
 }

@@ -286,6 +286,7 @@ impl Run<'_> {
         self.wait_for("service", |Run { world, open, .. }| {
             world.sessions.search_finally(&mut world.net, open)
         })?;
+        self.wait_for("roles", |run| run.world.sessions.mistaken_role())?;
         let nodes = (0..self.world.hosts.len()).filter_map(|node| self.world.node(node));
         nodes.for_each(|node| node.tables().check());
         self.wait_for("replica", |run| {
