@@ -10,7 +10,7 @@ use crate::record::NodeId;
 /// A bit that is set in every identity. A configuration from an earlier release has a plain timestamp in place of the
 /// identity.
 const IDENTITY_BIT: u64 = 1 << 63;
-/// Number of low bits of an identity that are a hash of the directory ids.
+/// Number of low bits of an identity that tell clusters of the same age apart.
 const HASH_BITS: u32 = 21;
 
 /// The identity of a cluster. It is chosen once, and kept for the cluster's whole life.
@@ -23,6 +23,13 @@ impl ClusterIdentity {
         let newest = directory_ids.iter().copied().max().unwrap_or_default();
         let bytes: Vec<u8> = directory_ids.iter().flat_map(|id| id.to_le_bytes()).collect();
         Self(IDENTITY_BIT | newest << HASH_BITS | xxh3_64(&bytes) >> (64 - HASH_BITS))
+    }
+
+    /// Returns an identity of the same age whose other bits depend on `random`. Directory ids are times, so without
+    /// that, two single nodes that are started in the same millisecond would take each other for one cluster.
+    #[must_use]
+    pub fn salted(self, random: u64) -> Self {
+        Self(self.0 ^ xxh3_64(&random.to_le_bytes()) >> (64 - HASH_BITS))
     }
 
     pub const fn from_bits(bits: u64) -> Option<Self> {

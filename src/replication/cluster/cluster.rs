@@ -51,6 +51,8 @@ pub struct Cluster {
     pub(crate) own_protocol: Protocol,
     /// How long this node waits for its peers before it votes without having heard from all of them.
     check_timeout: Millis,
+    /// The random part of the cluster's identity, in case this node chooses it.
+    salt: u64,
 }
 
 /// Why a peer's cluster identity is refused.
@@ -69,6 +71,7 @@ impl Cluster {
         directory_id: u64,
         check_timeout: Millis,
         own_protocol: Protocol,
+        salt: u64,
     ) -> Self {
         Self {
             status: Status::Bootstrapping(NotVoting::Empty),
@@ -84,6 +87,7 @@ impl Cluster {
             membership: Membership::default(),
             own_protocol,
             check_timeout,
+            salt,
         }
     }
 
@@ -389,7 +393,8 @@ impl Cluster {
             && self.status.directory() == Directory::Member
             && self.peers.iter().all(|peer| peer.is_connected)
         {
-            self.adopt_identity(ClusterIdentity::of(&self.provenance().directory_ids));
+            let identity = ClusterIdentity::of(&self.provenance().directory_ids);
+            self.adopt_identity(identity.salted(self.salt));
         }
     }
 

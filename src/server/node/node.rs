@@ -112,7 +112,7 @@ impl Node {
             peers: Peers::new(&members, now),
             strong: Engine::new(&members, limits, timing),
             quorum: Quorum::new(&members, limits, timing),
-            cluster: Cluster::new(&members, incarnation, timing.silence, protocol),
+            cluster: Cluster::new(&members, incarnation, timing.silence, protocol, seed),
             membership: Membership::default(),
             failover: Failover::default(),
             preference: Preference::default(),

@@ -46,7 +46,7 @@ impl Member {
         let others = Vec::from_iter((0..count).filter(|other| *other != index).map(name));
         let members = Members::form(&name(index), &others).expect("valid addresses");
         let mut cluster =
-            Cluster::new(&members, startup.directory_id, Millis(500), Protocol::NEWEST);
+            Cluster::new(&members, startup.directory_id, Millis(500), Protocol::NEWEST, 0);
         if let Some(directory_ids) = &logged {
             cluster.replay(&Entry::Formed { directory_ids });
         }
