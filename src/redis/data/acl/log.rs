@@ -155,21 +155,22 @@ impl AclLog {
                 Context::Transaction => "multi",
             };
             let age = wall_ms.saturating_sub(*last_ms) as f64 / 1000.0;
-            let age = age.to_string();
             reply.map(10);
-            let texts: [(&str, &[u8]); 6] = [
+            let texts: [(&str, &[u8]); 4] = [
                 ("reason", denial.reason.name().as_bytes()),
                 ("context", context.as_bytes()),
                 ("object", &denial.object),
                 ("username", &denial.user),
-                ("age-seconds", age.as_bytes()),
-                ("client-info", client.trim_end().as_bytes()),
             ];
             number("count", *count, reply);
             for (name, text) in texts {
                 reply.bulk(name.as_bytes());
                 reply.bulk(text);
             }
+            reply.bulk(b"age-seconds");
+            reply.double(age.to_string().as_bytes());
+            reply.bulk(b"client-info");
+            reply.bulk(client.trim_end().as_bytes());
             number("entry-id", *id, reply);
             number("timestamp-created", *first_ms, reply);
             number("timestamp-last-updated", *last_ms, reply);
