@@ -128,3 +128,15 @@ fn check_shard_is_refused(version: Protocol) {
     assert_eq!(stage.ask(1, "SET K0a 1"), "+OK");
     assert!(!ask_in_full(&mut stage, 0, "STATUS").contains("too old"));
 }
+
+#[test]
+fn subkey_notifications_are_refused_until_all_members_know_them() {
+    let mut stage = Stage::new(1, 3);
+    let [old, other] = stage.followers(0);
+    restart(&mut stage, old, Protocol(21));
+    let refusal = ask_in_full(&mut stage, other, "CONFIG SET notify-keyspace-events ETh");
+    assert!(refusal.contains("finish the upgrade first"), "{refusal}");
+    assert_eq!(stage.ask(other, "CONFIG SET notify-keyspace-events Eh"), "+OK");
+    restart(&mut stage, old, Protocol::NEWEST);
+    assert_eq!(stage.ask(other, "CONFIG SET notify-keyspace-events ETh"), "+OK");
+}

@@ -3,10 +3,10 @@
 use std::fmt::{self, Write as _};
 
 /// The class letters, in the order in which Redis shows them. A letter's index here is the number of its bit.
-const LETTERS: &[u8; 14] = b"g$lshzxetdnKEm";
+const LETTERS: &[u8; 17] = b"g$lshzxetdnKEmSTV";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Events(u16);
+pub struct Events(u32);
 
 impl Events {
     pub const NONE: Self = Self(0);
@@ -26,6 +26,12 @@ impl Events {
     /// named after the event.
     pub(super) const BY_KEY: Self = Self::of(b'K');
     pub(super) const BY_EVENT: Self = Self::of(b'E');
+    /// `S`, `T` and `V` enable the subkey channels, whose messages name the fields of a hash. They are named after the
+    /// key, after the event, and after both.
+    pub(super) const FIELDS_BY_KEY: Self = Self::of(b'S');
+    pub(super) const FIELDS_BY_EVENT: Self = Self::of(b'T');
+    pub(super) const FIELDS_BY_BOTH: Self = Self::of(b'V');
+    const FIELDS: u32 = Self::FIELDS_BY_KEY.0 | Self::FIELDS_BY_EVENT.0 | Self::FIELDS_BY_BOTH.0;
     /// The classes that `A` stands for.
     const DEFAULT: Self = Self(Self::NEW.0 - 1);
 
@@ -51,7 +57,14 @@ impl Events {
     #[inline(always)]
     #[must_use]
     pub const fn is_on(self) -> bool {
-        self.0 & (Self::BY_KEY.0 | Self::BY_EVENT.0) != 0
+        self.0 & (Self::BY_KEY.0 | Self::BY_EVENT.0 | Self::FIELDS) != 0
+    }
+
+    /// Whether any subkey channel is enabled.
+    #[inline(always)]
+    #[must_use]
+    pub const fn names_fields(self) -> bool {
+        self.0 & Self::FIELDS != 0
     }
 
     #[inline(always)]
@@ -78,8 +91,14 @@ mod tests {
 
     #[test]
     fn letters_are_shown_in_the_order_of_redis() {
-        let cases =
-            [("KEA", "AKE"), ("nExl", "lxnE"), ("mnA", "Anm"), ("dtexzhsl$g", "A"), ("", "")];
+        let cases = [
+            ("KEA", "AKE"),
+            ("nExl", "lxnE"),
+            ("mnA", "Anm"),
+            ("dtexzhsl$g", "A"),
+            ("VTShK", "hKSTV"),
+            ("", ""),
+        ];
         for (given, shown) in cases {
             assert_eq!(Events::parse(given.as_bytes()).unwrap().to_string(), shown);
         }

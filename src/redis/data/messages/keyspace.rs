@@ -3,7 +3,7 @@
 //! After a command has run, its changes show which keys it modified and the resulting state of each, and its name
 //! determines the event. Most events are named after their command, and this file lists the exceptions. Some stream
 //! commands publish their events themselves, because their changes don't show whether they trimmed the stream or added
-//! a consumer, and so do the commands for expiring hash fields. XGROUP SETID and LTRIM have an event even if they
+//! a consumer, and so do HDEL and the commands for expiring hash fields. XGROUP SETID and LTRIM have an event even if they
 //! change nothing.
 
 use super::{Events, Message, Topic};
@@ -13,22 +13,32 @@ use crate::{
 };
 use base::{proto::Args, record::Version};
 
-/// Appends the Pub/Sub messages of an event to `changes`, if its class is enabled.
+/// Appends the Pub/Sub messages of an event to `changes`, if its class is enabled. `fields` are those of a hash that
+/// the event is about.
 pub(crate) fn encode(
     events: Events,
     (class, event): (Events, &str),
     (db, key): (StrongDb, &[u8]),
+    fields: &[&[u8]],
     changes: &mut Vec<u8>,
 ) {
-    let forms = [
-        (Events::BY_KEY, "keyspace", key, event.as_bytes()),
-        (Events::BY_EVENT, "keyevent", event.as_bytes(), key),
-    ];
-    for (form, kind, name, payload) in forms {
+    let mut publish = |form, kind: &str, name: &[&[u8]], payload: &[&[u8]]| {
         if events.has(class) && events.has(form) {
-            let channel = &[format!("__{kind}@{}__:", db.number()).as_bytes(), name].concat();
+            let prefix = format!("__{kind}@{}__:", db.number());
+            let (channel, payload) =
+                (&[prefix.as_bytes(), &name.concat()].concat(), &payload.concat());
             Message { topic: Topic::Channel, channel, payload }.encode(changes);
         }
+    };
+    let event = event.as_bytes();
+    publish(Events::BY_KEY, "keyspace", &[key], &[event]);
+    publish(Events::BY_EVENT, "keyevent", &[event], &[key]);
+    if !fields.is_empty() {
+        let sized = |name: &[u8]| [format!("{}:", name.len()).as_bytes(), name].concat();
+        let list = &Vec::from_iter(fields.iter().map(|name| sized(name))).join(&b',');
+        publish(Events::FIELDS_BY_KEY, "subkeyspace", &[key], &[event, b"|", list]);
+        publish(Events::FIELDS_BY_EVENT, "subkeyevent", &[event], &[&sized(key), b"|", list]);
+        publish(Events::FIELDS_BY_BOTH, "subkeyspaceevent", &[event, b"|", key], &[list]);
     }
 }
 
@@ -49,12 +59,15 @@ pub(crate) fn of_command(
     expired: &[Version],
 ) -> Vec<u8> {
     let (mut out, all) = (Vec::new(), state_after(called, changes, expired));
+    // The commands of hashes that are announced here have their fields and values behind the key.
+    let has_fields = called.group == Group::Hash && events.names_fields();
+    let fields = Vec::from_iter(args.from(2).iter().step_by(2).take_while(|_| has_fields));
     let emit = &mut |event: (Events, &str), left: &KeyState<'_>| {
-        encode(events, event, left.key, &mut out);
+        encode(events, event, left.key, &fields, &mut out);
     };
     let own = match called.name {
-        "hexpire" | "hexpireat" | "hgetdel" | "hgetex" | "hpersist" | "hpexpire" | "hpexpireat"
-        | "hsetex" => return out,
+        "hdel" | "hexpire" | "hexpireat" | "hgetdel" | "hgetex" | "hpersist" | "hpexpire"
+        | "hpexpireat" | "hsetex" => return out,
         "flushall" | "flushdb" | "pfcount" | "xack" | "xadd" | "xautoclaim" | "xclaim"
         | "xackdel" | "xdelex" | "xgroup|setid" | "xreadgroup" => return out,
         // These publish their events themselves, because their changes don't show what became of an earlier expiry.
@@ -126,7 +139,7 @@ fn moved((called, args): (&Spec, Args<'_>), all: &[KeyState<'_>], emit: Emit<'_>
 fn changed((called, args): (&Spec, Args<'_>), left: &KeyState<'_>, emit: Emit<'_>) {
     let event = event_of(called, args, left);
     // If the key is gone, commands that remove elements emit their own event before `del`. The others emit only `del`.
-    let takes = ["pop", "rem", "trim", "hdel"].iter().any(|part| event.1.contains(part));
+    let takes = ["pop", "rem", "trim"].iter().any(|part| event.1.contains(part));
     if !left.is_gone || takes {
         emit(event, left);
     }

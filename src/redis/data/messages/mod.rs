@@ -51,9 +51,9 @@ impl<'a> Message<'a> {
     /// Whether the message is on a channel of keyspace events.
     #[must_use]
     pub fn is_keyspace_event(&self) -> bool {
-        self.topic == Topic::Channel
-            && (self.channel.starts_with(b"__keyspace@")
-                || self.channel.starts_with(b"__keyevent@"))
+        let kinds = ["keyspace@", "keyevent@", "subkeyspace@", "subkeyevent@", "subkeyspaceevent@"];
+        let name = self.channel.strip_prefix(b"__").filter(|_| self.topic == Topic::Channel);
+        name.is_some_and(|name| kinds.iter().any(|kind| name.starts_with(kind.as_bytes())))
     }
 
     /// Decodes a message. Returns `None` if the note is of another kind.

@@ -459,7 +459,9 @@ impl Tx<'_> {
         let watched = self.tables.keys.header(self.db, found).version();
         let limit = FIELDS_MIN + TURN_KEYS.saturating_sub(self.outcome.work.keys) / KEYS_PER_FIELD;
         let (count, removal) = hashes::expire(hash, self.due_ms, limit);
-        let (head, start) = (hash.head, self.changes.len());
+        let (head, start, events) = (hash.head, self.changes.len(), self.options.events);
+        let names =
+            (count > 0 && events.names_fields()).then(|| hashes::due_fields(hash, self.due_ms));
         if let Some(mut removal) = removal {
             self.outcome.work.keys += removal.count * KEYS_PER_FIELD;
             self.edit(key, head, &mut removal.edit);
@@ -473,8 +475,9 @@ impl Tx<'_> {
         }
         self.outcome.expired += Expired { keys: 0, fields: count as u64 };
         let found = self.tables.keys.find(self.db, key);
-        if count > 0 {
-            self.notify((Events::HASH, "hexpired"), key);
+        if count > 0 && events.has(Events::HASH) {
+            let names = Vec::from_iter(names.iter().flatten().map(Vec::as_slice));
+            self.publish_event((Events::HASH, "hexpired"), key.bytes, &names);
         }
         if found.is_none() {
             self.notify((Events::GENERIC, "del"), key);

@@ -39,7 +39,7 @@ impl Tx<'_> {
     #[inline(always)]
     pub fn notify(&mut self, (class, event): (Events, &str), key: Key<'_>) {
         if self.options.events.has(class) {
-            self.publish_event((class, event), key.bytes);
+            self.publish_event((class, event), key.bytes, &[]);
         }
     }
 
@@ -126,10 +126,11 @@ impl Tx<'_> {
         receivers
     }
 
+    /// Publishes a keyspace notification. `fields` are those of a hash that it is about, for the subkey channels.
     #[cold]
-    fn publish_event(&mut self, event: (Events, &str), key: &[u8]) {
+    pub(crate) fn publish_event(&mut self, event: (Events, &str), key: &[u8], fields: &[&[u8]]) {
         if self.options.leads() {
-            keyspace::encode(self.options.events, event, (self.db, key), self.changes);
+            keyspace::encode(self.options.events, event, (self.db, key), fields, self.changes);
         } else if self.options.events.is_on() && self.options.mode != Mode::Copy {
             self.stop();
         }

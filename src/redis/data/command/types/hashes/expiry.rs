@@ -2,7 +2,10 @@
 
 use smallvec::{SmallVec, smallvec};
 
-use super::options::{Expiry, Options, Time, fields_and_condition, only_fields};
+use super::{
+    events::{notify, notify_removal},
+    options::{Expiry, Options, Time, fields_and_condition, only_fields},
+};
 use crate::{
     command::{
         error::CommandError,
@@ -54,7 +57,7 @@ pub(super) fn hexpire<'a>(
     });
     if results.iter().any(|result| *result >= CHANGED) {
         update.apply(tx, key);
-        announce(tx, key, Expiry::At(at_ms));
+        announce(tx, key, Expiry::At(at_ms), changed(names, &results));
     }
     integers(results.into_iter(), reply)
 }
@@ -71,7 +74,7 @@ pub(super) fn hpersist<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
     });
     if results.contains(&CHANGED) {
         update.apply(tx, key);
-        announce(tx, key, Expiry::Clear);
+        announce(tx, key, Expiry::Clear, changed(names, &results));
     }
     integers(results.into_iter(), reply)
 }
@@ -133,9 +136,9 @@ pub(super) fn hsetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
         // Redis creates the key, and deletes it again.
         tx.notify((Events::NEW, "new"), key);
     }
-    tx.notify((Events::HASH, "hset"), key);
+    notify(tx, "hset", key, fields.iter().step_by(2));
     if let Expiry::At(_) = expiry {
-        announce(tx, key, expiry);
+        announce(tx, key, expiry, fields.iter().step_by(2));
     }
     count(true, reply)
 }
@@ -153,18 +156,21 @@ fn get_and_change<'a>(
     if expiry != Expiry::Keep && !matches!(expiry, Expiry::At(at_ms) if at_ms <= tx.due_ms) {
         check_room(Room::for_changes(tx), current, names)?;
     }
-    let (mut values, mut is_changed): (Results<_>, _) = (smallvec![None; names.len()], false);
+    let mut values: Results<_> = smallvec![None; names.len()];
+    let mut results: Results<_> = smallvec![ABSENT; names.len()];
     let update = Update::new(current, 0, names.iter(), |at, old| {
         values[at] = old.map(|old| old.value);
         let verdict = old.map_or(Verdict::Keep, |old| with_expiry(old, expiry, tx.due_ms));
-        is_changed |= !matches!(verdict, Verdict::Keep);
+        if !matches!(verdict, Verdict::Keep) {
+            results[at] = CHANGED;
+        }
         verdict
     });
     reply.array(values.len());
     values.into_iter().for_each(|value| value_or_null(value, reply));
-    if is_changed {
+    if results.contains(&CHANGED) {
         update.apply(tx, key);
-        announce(tx, key, expiry);
+        announce(tx, key, expiry, changed(names, &results));
     }
     Ok(())
 }
@@ -191,17 +197,22 @@ fn with_expiry(field: Field<'_>, expiry: Expiry, due_ms: u64) -> Verdict<'_> {
     }
 }
 
+/// Iterates over the names whose result says that the field was changed or removed.
+fn changed<'a>(names: Args<'a>, results: &[i64]) -> impl Iterator<Item = &'a [u8]> {
+    names.iter().zip(results).filter(|(_, result)| **result >= CHANGED).map(|(name, _)| name)
+}
+
 /// Publishes the keyspace events for fields that were changed by [`with_expiry`].
-fn announce(tx: &mut Tx<'_>, key: Key<'_>, expiry: Expiry) {
+fn announce<'a>(
+    tx: &mut Tx<'_>,
+    key: Key<'_>,
+    expiry: Expiry,
+    names: impl Iterator<Item = &'a [u8]>,
+) {
     match expiry {
-        Expiry::At(at_ms) if at_ms <= tx.due_ms => {
-            tx.notify((Events::HASH, "hdel"), key);
-            if tx.options.events.is_on() && tx.peek(key).is_none() {
-                tx.notify((Events::GENERIC, "del"), key);
-            }
-        }
-        Expiry::At(_) => tx.notify((Events::HASH, "hexpire"), key),
-        Expiry::Clear => tx.notify((Events::HASH, "hpersist"), key),
+        Expiry::At(at_ms) if at_ms <= tx.due_ms => notify_removal(tx, key, names),
+        Expiry::At(_) => notify(tx, "hexpire", key, names),
+        Expiry::Clear => notify(tx, "hpersist", key, names),
         Expiry::Keep => {}
     }
 }

@@ -4,6 +4,7 @@ use std::iter::once;
 
 use smallvec::SmallVec;
 
+use super::events;
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -75,7 +76,16 @@ pub(super) fn hincrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_,
 
 pub(super) fn hdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    count(members::remove(tx, (key, Hash), args.from(2))?, reply)
+    let mut names = Vec::new();
+    if tx.options.events.names_fields() {
+        tx.collection(key, Hash)?;
+        names = events::existing(tx, key, args.from(2));
+    }
+    let removed = members::remove(tx, (key, Hash), args.from(2))?;
+    if removed > 0 && tx.options.events.is_on() {
+        events::notify_removal(tx, key, names.into_iter());
+    }
+    count(removed, reply)
 }
 
 pub(super) fn hget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {

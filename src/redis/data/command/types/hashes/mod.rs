@@ -8,6 +8,7 @@
 //! [`members`] also describes how expiry times are stored.
 
 pub(super) mod descriptor;
+mod events;
 mod expiry;
 mod fields;
 mod options;
@@ -23,7 +24,7 @@ use crate::{
 };
 use base::rng::Rng;
 
-pub(crate) use members::{Field, expire};
+pub(crate) use members::{Field, due_fields, expire};
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Hash
     "hset" -4 [1 0 1 Change] "write denyoom fast" "hash"

@@ -39,6 +39,6 @@ pub(crate) use element::Field;
 pub(super) use layout::Members;
 pub(super) use propagation::propagate;
 pub(super) use read::{all, card, random, random_one, scan};
-pub(crate) use update::expire;
 pub(super) use update::{Update, Verdict, build_hash};
+pub(crate) use update::{due_fields, expire};
 pub(super) use write::{build, distinct, put, remove, remove_ranks};

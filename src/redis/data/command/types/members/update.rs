@@ -177,6 +177,15 @@ pub(crate) fn expire(hash: Collection<'_>, wall_ms: u64, limit: usize) -> (usize
     (count, Some(Removal { edit: edit_of(after, changes), count: changes.len(), deadline }))
 }
 
+/// Returns the names of the fields that [`expire`] counts.
+pub(crate) fn due_fields(hash: Collection<'_>, wall_ms: u64) -> Vec<Vec<u8>> {
+    let deadline = NonZeroU64::new(wall_ms.saturating_add(1));
+    let after = Members { head: CollectionHeader { deadline, ..hash.head }, ..Members::from(hash) };
+    let expired = removals_of(after, usize::MAX).filter_map(|removal| removal.old);
+    let due = expired.filter(|field| !has_expired(hash.head, field.expires_at_ms));
+    Vec::from_iter(due.map(|field| field.name.to_vec()))
+}
+
 /// Returns the fields that `decide` changes, ordered by [`compare`].
 fn changes_of<'a>(
     current: Members<'a>,
