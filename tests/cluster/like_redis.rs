@@ -7,10 +7,11 @@ use serde_json::Value;
 use super::common::{Client, Nodes, Process, answers, free_ports, wait_for_strong, wait_until};
 
 const LIKE_REDIS: &str = "--like-redis";
-const CHANGED: [&str; 4] = [
+const CHANGED: [&str; 5] = [
     "strong-databases",
     "max-memory-databases",
     "extended-redis-compatibility",
+    "sentinel-replicas",
     "restore-if-empty",
 ];
 
@@ -73,14 +74,15 @@ fn restart_with_flag(nodes: &mut Nodes, node: usize) -> Process {
 }
 
 #[test]
-fn the_flag_the_variable_and_the_key_change_four_defaults_and_nothing_else() {
+fn the_flag_the_variable_and_the_key_change_five_defaults_and_nothing_else() {
     let folder = tempfile::tempdir().expect("a folder");
     let (archive, file) = (folder.path().display().to_string(), folder.path().join("q.toml"));
     fs::write(&file, "like-redis = true\n").expect("a folder");
     let file = file.display().to_string();
-    let three = [
+    let four = [
         "extended-redis-compatibility=yes (default with like-redis)",
         "max-memory-databases=0,1,2 (default with like-redis)",
+        "sentinel-replicas=true (default with like-redis)",
         "strong-databases=auto (default with like-redis)",
     ];
     let in_order = |flags: &[&str], variables: &[(&str, &str)]| {
@@ -88,14 +90,14 @@ fn the_flag_the_variable_and_the_key_change_four_defaults_and_nothing_else() {
         lines.sort();
         lines
     };
-    assert_eq!(in_order(&[LIKE_REDIS], &[]), three);
-    assert_eq!(in_order(&[], &[("QUORATE_LIKE_REDIS", "yes")]), three);
-    assert_eq!(in_order(&["--config", &file], &[]), three);
+    assert_eq!(in_order(&[LIKE_REDIS], &[]), four);
+    assert_eq!(in_order(&[], &[("QUORATE_LIKE_REDIS", "yes")]), four);
+    assert_eq!(in_order(&["--config", &file], &[]), four);
     assert_eq!(in_order(&["--config", &file], &[("QUORATE_LIKE_REDIS", "no")]), [""; 0]);
     assert_eq!(in_order(&["--archive", &archive], &[]), [""; 0]);
-    let four =
-        sorted([three[0], three[1], three[2], "restore-if-empty=true (default with like-redis)"]);
-    assert_eq!(in_order(&[LIKE_REDIS, "--archive", &archive], &[]), four);
+    let restores = "restore-if-empty=true (default with like-redis)";
+    let five = sorted([four[0], four[1], four[2], four[3], restores]);
+    assert_eq!(in_order(&[LIKE_REDIS, "--archive", &archive], &[]), five);
 }
 
 #[test]
@@ -103,7 +105,7 @@ fn a_setting_that_is_given_wins_although_it_has_the_old_default() {
     let folder = tempfile::tempdir().expect("a folder");
     let (archive, file) = (folder.path().display().to_string(), folder.path().join("q.toml"));
     let base = [LIKE_REDIS, "--archive", &archive];
-    for (name, value) in CHANGED.into_iter().zip(["default", "1,2", "no", "false"]) {
+    for (name, value) in CHANGED.into_iter().zip(["default", "1,2", "no", "false", "false"]) {
         let written = if value == "false" { value.to_owned() } else { format!("{value:?}") };
         fs::write(&file, format!("{name} = {written}\n")).expect("a folder");
         let (flag, config) = (format!("--{name}={value}"), format!("--config={}", file.display()));
@@ -116,7 +118,7 @@ fn a_setting_that_is_given_wins_although_it_has_the_old_default() {
             assert!(lines.contains(&format!("{name}={value} ({origin})")), "{lines:?}");
             assert_eq!(
                 lines.iter().filter(|line| line.contains("like-redis")).count(),
-                3,
+                4,
                 "{lines:?}"
             );
         }

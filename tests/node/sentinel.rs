@@ -34,6 +34,19 @@ fn start_with(options: impl Fn(usize) -> SentinelOptions) -> Three {
     Three::of(cluster)
 }
 
+/// Starts three nodes that report their true roles. Only `sentinels` have a sentinel port.
+fn start_with_true_roles(sentinels: &[usize]) -> Three {
+    let mut cluster = Cluster::new(Setup::default());
+    for at in 0..3 {
+        let node = cluster.drive(at).expect("it is up").0;
+        node.present_followers_as_replicas();
+        if sentinels.contains(&at) {
+            node.set_sentinel(options(at));
+        }
+    }
+    Three::of(cluster)
+}
+
 fn connect(three: &mut Three, node: usize) -> usize {
     three.cluster.connect_to_port(three.nodes[node], FIRST_PORT + three.nodes[node])
 }
@@ -266,7 +279,7 @@ fn a_node_is_no_master_while_it_is_cut_off() {
 
 #[test]
 fn the_listed_replicas_say_that_they_are_and_serve() {
-    let mut three = start_with(|node| SentinelOptions { lists_replicas: true, ..options(node) });
+    let mut three = start_with_true_roles(&[0, 1, 2]);
     let listed = ask(&mut three, 1, "SENTINEL REPLICAS mymaster");
     for node in 0..3 {
         let is_listed =
@@ -277,4 +290,16 @@ fn the_listed_replicas_say_that_they_are_and_serve() {
     }
     let master = format!("slave 127.0.0.1 :{} connected :0", 9000 + three.nodes[0]);
     assert_eq!(three.ask(1, "ROLE"), master);
+}
+
+#[test]
+fn roles_are_true_without_a_sentinel_port_and_another_node_lists_such_replicas() {
+    let mut three = start_with_true_roles(&[]);
+    assert_eq!([0, 1, 2].map(|node| roles(&mut three, node)), [MASTER, REPLICA, REPLICA]);
+
+    let mut three = start_with_true_roles(&[1]);
+    let asked = three.nodes.iter().position(|node| *node == 1).expect("a member");
+    let listed = ask(&mut three, asked, "SENTINEL REPLICAS mymaster");
+    let is_listed = three.nodes.map(|node| listed.contains(&format!(" port {} ", 9000 + node)));
+    assert_eq!(is_listed, [false, true, true], "{listed}");
 }

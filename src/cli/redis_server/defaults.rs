@@ -56,7 +56,7 @@ pub(super) fn complete(
         (plan.daemonizes, "log-file", "/dev/null"),
     ]
     .into_iter()
-    .chain(LIKE_REDIS.unconditional().map(|(name, value)| (true, name, value)))
+    .chain(LIKE_REDIS.shared_rows().map(|(name, value)| (true, name, value)))
     {
         if applies && !given.is_set(name) {
             plan.settings.insert(name.to_owned(), Some(value.to_owned()));

@@ -23,8 +23,12 @@ pub(super) struct Row {
     pub(super) needs: Option<&'static str>,
 }
 
-/// What applications for Redis expect. `redis-server` has the rows that need no other setting, so a new one changes its
-/// defaults too.
+/// The row of [`LIKE_REDIS`] that the demo and `redis-server` lack. Their clients may have the address of one follower,
+/// and some refuse to write to a replica.
+const TRUE_ROLES: &str = "sentinel-replicas";
+
+/// What applications for Redis expect. A new row changes the defaults of `redis-server` too, unless
+/// [`Preset::shared_rows`] leaves it out.
 pub(crate) const LIKE_REDIS: Preset = Preset {
     switch: "like-redis",
     rows: &[
@@ -32,6 +36,7 @@ pub(crate) const LIKE_REDIS: Preset = Preset {
         Row { name: "strong-databases", value: "auto", needs: None },
         Row { name: "max-memory-databases", value: "0,1,2", needs: None },
         Row { name: "extended-redis-compatibility", value: "yes", needs: None },
+        Row { name: TRUE_ROLES, value: "true", needs: None },
         Row { name: "restore-if-empty", value: "true", needs: Some("archive") },
     ],
 };
@@ -40,15 +45,16 @@ pub(crate) const LIKE_REDIS: Preset = Preset {
 pub(super) const PRESETS: [Preset; 1] = [LIKE_REDIS];
 
 impl Preset {
-    /// Returns the names and values of the rows that need no other setting.
-    pub(crate) fn unconditional(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        self.rows.iter().filter(|row| row.needs.is_none()).map(|row| (row.name, row.value))
+    /// Returns the names and values of the rows that the demo and `redis-server` have too.
+    pub(crate) fn shared_rows(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let is_shared = |row: &&Row| row.needs.is_none() && row.name != TRUE_ROLES;
+        self.rows.iter().filter(is_shared).map(|row| (row.name, row.value))
     }
 
     /// Applies the rows of the settings that CONFIG SET can change, for a node that has no flags.
     pub(crate) fn apply_to(&self, settings: &mut Settings) {
         for (spec, value) in
-            self.unconditional().filter_map(|(name, value)| Some((spec_of(name)?, value)))
+            self.shared_rows().filter_map(|(name, value)| Some((spec_of(name)?, value)))
         {
             spec.set_from_flag(settings, value).expect("a test checks the rows");
         }

@@ -95,20 +95,12 @@ pub struct SentinelOptions {
     pub advertise: Option<MemberAddress>,
     /// The port at which clients reach the sentinel, if it differs from `port`.
     pub announced_port: Option<u16>,
-    /// Whether followers are listed as replicas, and report that role on their main port.
-    pub lists_replicas: bool,
 }
 
 impl SentinelOptions {
     #[must_use]
     pub fn new(port: u16, name: &str) -> Self {
-        Self {
-            port,
-            name: name.into(),
-            advertise: None,
-            announced_port: None,
-            lists_replicas: false,
-        }
+        Self { port, name: name.into(), advertise: None, announced_port: None }
     }
 }
 

@@ -15,11 +15,14 @@ pub(crate) struct SharedSettings {
     pub(crate) has_policy: bool,
     /// Whether `max-memory-databases` includes the strong databases.
     pub(crate) evicts_strong: bool,
+    /// Whether `sentinel-replicas` is on.
+    pub(crate) true_roles: bool,
 }
 
 impl SharedSettings {
-    pub(crate) fn of(settings: &Settings) -> Self {
+    pub(crate) fn of(settings: &Settings, true_roles: bool) -> Self {
         Self {
+            true_roles,
             says_redis: settings.says_redis,
             has_policy: settings.policy.order.is_some(),
             evicts_strong: settings.caches.has(Db::STRONG),
@@ -27,8 +30,8 @@ impl SharedSettings {
     }
 
     pub(crate) const fn frame(self) -> Frame<'static> {
-        let Self { says_redis, has_policy, evicts_strong } = self;
-        Frame::Settings { says_redis, has_policy, evicts_strong }
+        let Self { says_redis, has_policy, evicts_strong, true_roles } = self;
+        Frame::Settings { says_redis, has_policy, evicts_strong, true_roles }
     }
 }
 
@@ -52,7 +55,10 @@ pub(crate) fn problem(mut members: Vec<(&str, SharedSettings)>) -> Option<String
     let name = split(|it| it.says_redis).map(|places| {
         format!("extended-redis-compatibility is yes {places}, so HELLO gives different names")
     });
-    let differences = Vec::from_iter(eviction.into_iter().chain(name)).join("; ");
+    let roles = split(|it| it.true_roles).map(|places| {
+        format!("sentinel-replicas is on {places}, so clients can't tell the leader by its role")
+    });
+    let differences = Vec::from_iter([eviction, name, roles].into_iter().flatten()).join("; ");
     (!differences.is_empty()).then(|| {
         format!("give all members the same settings, including --like-redis: {differences}")
     })

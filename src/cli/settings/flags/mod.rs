@@ -64,6 +64,7 @@ impl Flags {
         let mut taken: Vec<u16> =
             config.listen().iter().chain(&http).map(SocketAddr::port).chain([port]).collect();
         access.sentinel = self.sentinel.options(port, &taken)?;
+        access.followers_are_replicas = self.sentinel.sentinel_replicas;
         taken.extend(access.sentinel.as_ref().map(|options| options.port));
         access.cluster = self.cluster.options(&taken)?;
         access.unix_socket = self.unix_socket.options()?;

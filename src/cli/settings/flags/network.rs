@@ -154,6 +154,7 @@ impl NetworkFlags {
                 tls,
                 ignores_certificate_names: self.redis.ignores_certificate_names,
                 sentinel: None,
+                followers_are_replicas: false,
                 cluster: None,
                 unix_socket: None,
             },

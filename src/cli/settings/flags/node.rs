@@ -23,8 +23,8 @@ pub(crate) struct NodeFlags {
     /// Behave as Redis does; recommended for a new cluster
     ///
     /// It only changes the defaults of other settings: strong-databases is auto, max-memory-databases is 0,1,2,
-    /// extended-redis-compatibility is yes, and with an archive restore-if-empty is on. In an existing cluster, an
-    /// eviction policy then applies to database 0 too.
+    /// extended-redis-compatibility is yes, sentinel-replicas is on, and with an archive restore-if-empty is on. In an
+    /// existing cluster, an eviction policy then applies to database 0 too.
     #[arg(long)]
     like_redis: bool,
 
@@ -217,7 +217,7 @@ impl NodeFlags {
 }
 
 fn events(letters: &str) -> Result<Events, &'static str> {
-    Events::parse(letters.as_bytes()).ok_or("it must consist of the letters Ag$lshzxeKEtmdn")
+    Events::parse(letters.as_bytes()).ok_or("it must consist of the letters Ag$lshzxeKEtmdnSTV")
 }
 
 /// Parses the duration of the read lease, in milliseconds.

@@ -1,10 +1,11 @@
 //! The flags for the sentinel port, at which a node behaves like Redis Sentinel.
 
-use clap::Args;
+use clap::{ArgAction, Args};
 use node::SentinelOptions;
 use tool::Failure;
 
 use super::network::advertised;
+use crate::cli::config_file::switch_value;
 
 pub(crate) const DEFAULT_NAME: &str = "mymaster";
 /// Maximum length of the master name, in bytes.
@@ -39,11 +40,15 @@ pub(crate) struct SentinelFlags {
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     sentinel_announce_port: Option<u16>,
 
-    /// List the followers as replicas that clients can read from
+    /// Report true roles: only the leader is the master
     ///
-    /// The node also reports role:slave while it is a follower. Set it on all nodes.
-    #[arg(long, requires = "sentinel_port")]
-    sentinel_replicas: bool,
+    /// A follower reports role:slave, though it serves every command, and sentinels list it as a replica. Set it on
+    /// all nodes; it needs no sentinel port. With --like-redis it is on. Give --sentinel-replicas=no if one address
+    /// leads to several nodes.
+    #[arg(long, value_name = "no", action = ArgAction::Set, num_args = 0..=1, require_equals = true)]
+    #[arg(default_value_t = false, default_missing_value = "true", value_parser = switch_value)]
+    #[arg(hide_default_value = true)]
+    pub(super) sentinel_replicas: bool,
 }
 
 impl SentinelFlags {
@@ -67,7 +72,6 @@ impl SentinelFlags {
             name: self.sentinel_name.as_str().into(),
             advertise,
             announced_port: self.sentinel_announce_port,
-            lists_replicas: self.sentinel_replicas,
         }))
     }
 }

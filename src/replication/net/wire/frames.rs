@@ -125,8 +125,9 @@ frames! {
         /// that results from that, and what it has free. It gets no answer.
         126 Memory { limit: u64, rest: u64, ceiling: u64, free: u64 },
         /// From protocol 22 on, for the receiver's status: whether the sender's HELLO says `redis`, whether it has an
-        /// eviction policy, and whether that may evict from the strong databases. It gets no answer.
-        133 Settings { says_redis: bool, has_policy: bool, evicts_strong: bool },
+        /// eviction policy, whether that may evict from the strong databases, and whether the sender reports its true
+        /// role. It gets no answer.
+        133 Settings { says_redis: bool, has_policy: bool, evicts_strong: bool, true_roles: bool },
         /// CLIENT KILL with SCOPE CLUSTER. `options` are encoded as a [`Stored`](base::proto::Stored).
         96 Kill { id: u64, options: &'a [u8] as Rest },
         /// The sender's load and problems for the status page. It gets no answer.

@@ -151,7 +151,7 @@ fn eviction_problem(node: &Node) -> Option<(Kind, String)> {
 }
 
 fn shared_settings_problem(node: &Node) -> Option<(Kind, String)> {
-    let own = SharedSettings::of(node.settings());
+    let own = SharedSettings::of(node.settings(), node.directory.followers_are_replicas);
     let live = || node.peers.iter().filter(|peer| peer.links.is_live());
     let others = || live().filter_map(|peer| Some((peer.id, peer.settings?)));
     if others().all(|(_, settings)| settings == own) {

@@ -206,7 +206,8 @@ impl Node {
         let (mut whole, mut reduced) = (Vec::new(), Vec::new());
         own.encode(&mut whole);
         own.clone().without_problems_about_others().encode(&mut reduced);
-        let settings = SharedSettings::of(self.settings()).frame();
+        let settings =
+            SharedSettings::of(self.settings(), self.directory.followers_are_replicas).frame();
         for peer in self.peers.iter_mut() {
             let shared = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
             if shared >= Some(HAS_ALL_PROBLEMS) {

@@ -27,12 +27,17 @@ const NO_LEADER: &str = "this node reaches no leader";
 impl Node {
     /// Enables the sentinel port. Must be called before the first link opens.
     pub fn set_sentinel(&mut self, options: SentinelOptions) {
-        let SentinelOptions { port, name, advertise, announced_port, lists_replicas } = options;
+        let SentinelOptions { port, name, advertise, announced_port } = options;
         let client_port = ClientPort { port: announced_port.unwrap_or(port), advertise };
         self.directory.set_own(Mode::Sentinel, port, client_port);
-        self.directory.followers_are_replicas = lists_replicas;
         let sentinel = Sentinel::new(name, self.members.me(), &self.setup.timing);
         self.sentinel = Some(Box::new(sentinel));
+    }
+
+    /// Makes this node report the role of a replica on its main port while it follows, and its sentinel list the
+    /// followers. Must be called before the first link opens.
+    pub fn present_followers_as_replicas(&mut self) {
+        self.directory.followers_are_replicas = true;
     }
 
     /// Returns the sentinel if the link is a connection to the sentinel port.

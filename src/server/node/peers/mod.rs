@@ -241,9 +241,12 @@ pub(crate) struct Peers {
 impl Peers {
     /// Records what a peer reports of its settings.
     pub(crate) fn on_settings(&mut self, from: NodeId, frame: Frame<'_>) {
-        let Frame::Settings { says_redis, has_policy, evicts_strong } = frame else { return };
+        let Frame::Settings { says_redis, has_policy, evicts_strong, true_roles } = frame else {
+            return;
+        };
         if let Some(peer) = self.get_mut(from) {
-            peer.settings = Some(SharedSettings { says_redis, has_policy, evicts_strong });
+            peer.settings =
+                Some(SharedSettings { says_redis, has_policy, evicts_strong, true_roles });
         }
     }
 

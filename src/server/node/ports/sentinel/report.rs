@@ -194,10 +194,11 @@ impl Report<'_> {
     }
 
     /// Returns the members that are listed as replicas. That depends on this node's own `followers_are_replicas`
-    /// setting. A member without a sentinel port can't have that setting, and is left out.
+    /// setting. A member is left out while the address that it advertises is unknown.
     fn replica_ids(&self) -> impl Iterator<Item = NodeId> {
-        let is_replica =
-            |member: &NodeId| *member != self.watch.last_named() && self.port(*member).is_some();
+        let is_known =
+            |id| self.port(id).is_some() || self.watch.local_status.in_reach.contains(id);
+        let is_replica = move |id: &NodeId| *id != self.watch.last_named() && is_known(*id);
         self.members.ids().filter(|_| self.directory.followers_are_replicas).filter(is_replica)
     }
 
