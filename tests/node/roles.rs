@@ -13,11 +13,18 @@ const ADDRESS: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
 const DELAY_MS: u64 = 3000;
 
 fn start() -> Three {
+    start_with(true)
+}
+
+fn start_with(has_sentinels: bool) -> Three {
     let mut cluster = Cluster::new(Setup::default());
     for node in 0..3 {
         let options = SentinelOptions::new((FIRST_SENTINEL_PORT + node) as u16, "mymaster");
-        let options = SentinelOptions { lists_replicas: true, ..options };
-        cluster.drive(node).expect("it is up").0.set_sentinel(options);
+        let node = cluster.drive(node).expect("it is up").0;
+        node.present_followers_as_replicas();
+        if has_sentinels {
+            node.set_sentinel(options);
+        }
     }
     Three::of(cluster)
 }
@@ -93,6 +100,16 @@ fn a_former_leader_keeps_its_clients_if_it_leads_again() {
     client(&mut three, 2, &back);
     three.cluster.advance(Millis(2 * DELAY_MS));
     assert_eq!(role(&mut three, kept), "master");
+}
+
+#[test]
+fn without_a_sentinel_port_a_former_leader_closes_only_those_that_take_it_for_the_master() {
+    let mut three = start_with(false);
+    let clients = ["ROLE", "ROLE", "SET a 1"].map(|requests| client(&mut three, 0, requests));
+    transfer(&mut three);
+    assert_eq!(role(&mut three, clients[1]), "slave");
+    three.cluster.advance(Millis(DELAY_MS));
+    assert_eq!(clients.map(|it| three.cluster.is_closed(it)), [true, false, false]);
 }
 
 #[test]
