@@ -382,7 +382,6 @@ const BUGS_AND_ORACLES: &[(Mutant, &str)] = &[
     (Mutant::PausesAlone, "pause"),
     (Mutant::ReadOnlyStays, "counter"),
     (Mutant::NamesFirstMember, "sentinel"),
-    (Mutant::KeepsClientsOfOldRole, "roles"),
     (Mutant::KeepsOversizedWrite, "room"),
     (Mutant::AdmitsEveryRequest, "process memory"),
     (Mutant::KeepsSlowReaders, "process memory"),

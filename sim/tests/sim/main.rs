@@ -10,6 +10,7 @@ mod meter;
 mod page;
 mod reference;
 mod regressions;
+mod roles;
 mod search;
 mod shards;
 mod standby;

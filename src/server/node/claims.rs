@@ -1,7 +1,7 @@
 //! The state that simulations and their invariant checks read from a node between turns.
 
 use crate::{
-    LinkId, accounts::Accounts, capacity::Capacity, membership::Membership,
+    LinkId, accounts::Accounts, capacity::Capacity, client::roles::Roles, membership::Membership,
     monitoring::observer::Observer, numbering::SWITCHED_KEY, peers::Peers,
 };
 use base::record::{Db, NodeId};
@@ -23,6 +23,7 @@ pub struct Claims<'a> {
     pub(crate) capacity: &'a Capacity,
     pub(crate) observer: &'a Observer,
     pub(crate) accounts: &'a Accounts,
+    pub(crate) roles: &'a Roles,
 }
 
 impl Claims<'_> {
@@ -44,6 +45,12 @@ impl Claims<'_> {
         let raft = self.strong.raft();
         let serves = self.strong.log().is_serving() && self.peers.service.refusal().is_none();
         Some((raft.leader().filter(|_| serves)?, raft.term().0))
+    }
+
+    /// Whether a client is being closed because this node's role has changed.
+    #[must_use]
+    pub fn is_closed_for_role(&self, link: LinkId) -> bool {
+        self.roles.is_shut(link)
     }
 
     /// Returns the stamp of the logged users that this node knows, or 0 if it knows none.

@@ -144,6 +144,7 @@ impl Case {
         let may_differ = Chance::new(seed, "like redis", 0).percent(LIKE_REDIS_PERCENT);
         case.like_redis = (may_differ && operations.is_none()).then_some(seed);
         sessions::limit_heartbeat(&mut case);
+        sessions::limit_roles(&mut case);
         case
     }
 

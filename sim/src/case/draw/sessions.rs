@@ -87,6 +87,18 @@ pub(super) fn limit_heartbeat(case: &mut Case) {
     }
 }
 
+/// Makes all nodes masters if a case has Sentinel ports and allows no errors. A former leader would close its clients,
+/// and those of the workload don't send their requests again.
+pub(super) fn limit_roles(case: &mut Case) {
+    let allows_no_errors = case.keeps_serving()
+        || case.served_from_ms().is_some()
+        || case.only_changes_members()
+        || (case.shards.is_some() && case.following.is_none());
+    if case.config.has_sentinel_ports && allows_no_errors {
+        case.roles = case.roles.and(Some(Roles::AllMasters));
+    }
+}
+
 /// Draws a session that revokes a user at about `at_ms`, which may be during a fault that began after its creation.
 fn revocation(chance: &mut Chance, nodes: usize, at_ms: u64) -> Session {
     let [node, used_at] = [(); 2].map(|()| chance.below(nodes as u64) as usize);

@@ -8,7 +8,7 @@ use super::{
     stop::Phase,
 };
 use crate::{
-    case::{Dialect, Leaving, QUEUE_DB, QueueConnection, QueueOp},
+    case::{Dialect, Leaving, QUEUE_DB, QueueConnection, QueueOp, Roles},
     dialect::{self, queues},
     oracle::{
         Failure, Kind,
@@ -217,9 +217,13 @@ impl World<'_> {
                 _ => return true,
             };
             let is_held = host.holds(link, client.node_end);
+            // A close can begin and end within one turn.
+            let is_sent_away = self.case.roles == Some(Roles::True)
+                && self.case.config.has_sentinel_ports
+                && (!is_held || node.claims().is_closed_for_role(link));
             for (at, _) in &client.open {
                 let request = &mut requests[*at];
-                request.is_cut_short |= host.phase != Phase::Serving;
+                request.is_cut_short |= host.phase != Phase::Serving || is_sent_away;
                 if !is_held {
                     request.released_us = Some(now_us);
                 } else if is_current

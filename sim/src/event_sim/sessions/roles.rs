@@ -1,7 +1,7 @@
 //! A client that chooses its node by role, as StackExchange.Redis does.
 //!
-//! The client has a connection to every node. It asks for the role once, and again only on a new connection. So it finds
-//! the leader only if the nodes close the right connections.
+//! The client has a connection to every node. It asks for the role once, and again only on a new connection. So it
+//! finds the leader only if the nodes close the right connections.
 
 use base::record::NodeId;
 use data::command::op::Answer;

@@ -28,8 +28,8 @@ pub struct Request {
     pub parked_us: Option<u64>,
     /// When the node was done with the request: it had replied, dropped the connection, or stopped.
     pub released_us: Option<u64>,
-    /// Whether the client disconnected or the node began to stop before the reply. Either one ends a blocking request
-    /// early.
+    /// Whether the client disconnected, the node began to stop, or a former leader closed the client before the reply.
+    /// Each ends a blocking request early.
     pub is_cut_short: bool,
 }
 

@@ -105,7 +105,7 @@ impl Roles {
         let has_led = self.leader.replace(leader) == Some(me);
         if leader == me {
             self.demoted = None;
-            if !self.told_replica.is_empty() && !planted(Mutant::KeepsClientsOfOldRole) {
+            if !self.told_replica.is_empty() {
                 let links = take_believers(&mut self.told_replica, table);
                 self.outdate(now, links);
             }
@@ -136,7 +136,7 @@ impl Roles {
     }
 
     fn outdate(&mut self, now: Instant, links: Vec<LinkId>) {
-        for link in links {
+        for link in links.into_iter().filter(|_| !planted(Mutant::KeepsClientsOfOldRole)) {
             self.outdated.entry(link).or_insert(now + COMPLETION_MAX);
         }
     }
@@ -179,6 +179,10 @@ impl Roles {
         endings
     }
 
+    pub(crate) fn is_shut(&self, link: LinkId) -> bool {
+        self.shut.contains(&link)
+    }
+
     /// Returns the shut clients that have all their replies.
     pub(crate) fn take_finished(&mut self, table: &Connections) -> Vec<LinkId> {
         let is_finished =
@@ -199,8 +203,8 @@ impl Roles {
     }
 }
 
-/// Empties `told`, and returns the clients that may act on the role. StackExchange.Redis takes it from HELLO, and so must
-/// any client whose user may not run INFO.
+/// Empties `told`, and returns the clients that may act on the role. StackExchange.Redis takes it from HELLO, and so
+/// must any client whose user may not run INFO.
 fn take_believers(told: &mut BTreeMap<LinkId, Interest>, table: &Connections) -> Vec<LinkId> {
     let reads_hello = |Client { connection, .. }: &Client| {
         connection.library()[0].starts_with(b"SE.Redis") || !connection.may_run("info")

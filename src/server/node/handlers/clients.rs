@@ -381,6 +381,7 @@ impl Node {
             capacity,
             observer,
             accounts,
+            roles: &self.clients.roles,
         }
     }
 }
