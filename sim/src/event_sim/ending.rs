@@ -35,6 +35,8 @@ const AGAIN_MS: u64 = 200;
 const SKEW_MAX_MS: u64 = 20_000;
 /// A node reports its settings when it is measured, at most every two seconds.
 const MEASURE_MS: u64 = 2500;
+/// More than a former leader waits before it closes its clients.
+const ROLES_MS: u64 = 4000;
 
 /// Checks that a node serves a database.
 pub(super) struct Probe {
@@ -579,10 +581,13 @@ impl World<'_> {
     }
 }
 
-/// Waits until the client that chooses by role is right about every node. That client fails the run if it takes too
-/// long.
+/// Waits until the client that chooses by role is right about every node. The cluster must have settled.
 pub(super) fn end_roles(world: &mut World<'_>) -> Result<(), Failure> {
-    while world.sessions.mistaken_role().is_some() {
+    let until_us = world.net.now_us + (world.case.settle_ms() + ROLES_MS) * 1000;
+    while let Some(detail) = world.sessions.mistaken_role() {
+        if world.net.now_us > until_us {
+            return Err(Failure::new(Kind::Liveness, "roles", &detail));
+        }
         world.advance(COMPARE_MS)?;
         world.false_claim.take().map_or(Ok(()), Err)?;
     }
