@@ -340,3 +340,17 @@ fn output_limits_are_set_by_class_and_the_normal_one_limits_replies() {
         assert!(three.ask(0, "INFO stats").contains(&count), "{size}");
     }
 }
+
+#[test]
+fn a_subkey_notification_names_the_fields_that_have_expired() {
+    let mut three = Three::new();
+    assert_eq!(three.ask(1, "CONFIG SET notify-keyspace-events Th"), "+OK");
+    let channel = "__subkeyevent@0__:hexpired";
+    let client =
+        three.client(2, &format!("SUBSCRIBE {channel}"), &format!("subscribe {channel} :1"));
+    let requests =
+        "HSET h a 1 b 2 last 3\r\nHPEXPIRE h 1000 FIELDS 2 a b\r\nHPEXPIRE h 3000 FIELDS 1 last";
+    assert_eq!(three.ask(1, requests), ":3 :1 :1 :1");
+    assert_eq!(three.heard(client, 2000), format!("message {channel} 1:h|1:a,1:b"));
+    assert_eq!(three.heard(client, 2000), format!("message {channel} 1:h|4:last"));
+}

@@ -97,3 +97,13 @@ fn a_member_that_is_cut_off_names_no_position() {
     let client = three.wait(1, "REPLCONF GETPOSITION");
     assert!(three.heard(client, 7000).starts_with("-TRYAGAIN"));
 }
+
+/// A standby refuses to follow a cluster that has its own identity.
+#[test]
+fn single_nodes_that_start_in_the_same_millisecond_are_different_clusters() {
+    let cluster = Cluster::new(Setup { nodes: 1, clusters: 2, ..Setup::default() });
+    let [first, second] =
+        [0, 1].map(|at| cluster.node(at).and_then(node::Node::cluster_identity).expect("formed"));
+    assert_eq!(first.formed_ms(), second.formed_ms());
+    assert_ne!(first, second);
+}
