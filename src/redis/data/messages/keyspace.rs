@@ -3,8 +3,8 @@
 //! After a command has run, its changes show which keys it modified and the resulting state of each, and its name
 //! determines the event. Most events are named after their command, and this file lists the exceptions. Some stream
 //! commands publish their events themselves, because their changes don't show whether they trimmed the stream or added
-//! a consumer, and so do HDEL and the commands for expiring hash fields. XGROUP SETID and LTRIM have an event even if they
-//! change nothing.
+//! a consumer, and so do HDEL and the commands for expiring hash fields. XGROUP SETID and LTRIM have an event
+//! even if they change nothing.
 
 use super::{Events, Message, Topic};
 use crate::{

@@ -37,7 +37,7 @@ impl Node {
     /// Makes this node report the role of a replica on its main port while it follows, and its sentinel list the
     /// followers. Must be called before the first link opens.
     pub fn present_followers_as_replicas(&mut self) {
-        self.directory.followers_are_replicas = true;
+        self.directory.present_followers_as_replicas();
     }
 
     /// Returns the sentinel if the link is a connection to the sentinel port.

@@ -55,6 +55,10 @@ impl Directory {
         self.own.insert(mode, (listens_on, client_port));
     }
 
+    pub(crate) const fn present_followers_as_replicas(&mut self) {
+        self.followers_are_replicas = true;
+    }
+
     /// Returns the port on which this node listens for the clients of a mode.
     pub(crate) fn own_port(&self, mode: Mode) -> Option<u16> {
         self.own.get(&mode).map(|(port, _)| *port)
