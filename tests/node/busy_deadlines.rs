@@ -14,7 +14,7 @@ const LONG: Millis = Millis(12_000);
 const FIRST_ROUTE: u16 = 8192;
 
 /// The `busy` nodes take no turn for `span`, while their Busy frames reach those that have a link with them.
-fn keep_busy(cluster: &mut Cluster, busy: &[usize], span: Millis) {
+pub(crate) fn keep_busy(cluster: &mut Cluster, busy: &[usize], span: Millis) {
     let leaders = Vec::from_iter((0..cluster.len()).step_by(3).map(|at| cluster.leader_beside(at)));
     let frozen = Vec::from_iter(busy.iter().map(|node| (*node, cluster.freeze(*node))));
     let heartbeat = Timing::DEFAULT.heartbeat;

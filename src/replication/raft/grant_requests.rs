@@ -13,7 +13,7 @@ const SLOW_PAUSE: u64 = 10;
 pub(crate) struct GrantRequests {
     /// The request that is answered at the end of this turn.
     pub(crate) pending: Option<Instant>,
-    /// The end of the leader's log at an earlier request, and when that request arrived.
+    /// The end of the leader's log at an earlier check, and the time of that check.
     awaited: (Index, Timer),
     paused_until: Timer,
 }
@@ -22,12 +22,17 @@ impl GrantRequests {
     /// Whether a follower with the log up to `matched` has not been too slow lately. The commit index would not show
     /// that, because it waits for the holders.
     pub(crate) fn keeps_up(&mut self, local: &Local, matched: Index) -> bool {
-        let (clock, (index, since)) = (local.clock.0, self.awaited);
+        self.check_pace(local, local.clock.0, matched);
+        self.paused_until.0 <= local.clock.0
+    }
+
+    /// Pauses the grants of a follower that has owed an acknowledgement for too long at the time `clock`.
+    pub(crate) fn check_pace(&mut self, local: &Local, clock: Instant, matched: Index) {
+        let (index, since) = self.awaited;
         if index <= matched {
             self.awaited = (local.log.last().index, Timer(clock));
         } else if since.0 + Millis(local.lease.0 / SLOW_PART) <= clock {
             self.paused_until = Timer(clock + Millis(local.lease.0 * SLOW_PAUSE));
         }
-        self.paused_until.0 <= clock
     }
 }

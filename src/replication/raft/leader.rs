@@ -284,6 +284,8 @@ impl Leader {
     pub(crate) fn on_sign_of_life(&mut self, local: &Local, now: Instant, member: NodeId) {
         let Some(peer) = self.peer_mut(member) else { return };
         peer.silence.0.on_sign_of_life(now);
+        // A busy follower requests no grant, and has caught up when it next does.
+        peer.grant_requests.check_pace(local, now, peer.matched);
         if planted(Mutant::BusyRenewsLease) {
             self.lease.extend(now + Millis(local.lease.0 / 2));
         }

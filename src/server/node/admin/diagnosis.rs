@@ -166,7 +166,8 @@ fn lease_problem(node: &Node) -> Option<(Kind, String)> {
     /// A new leader or a restart of a member interrupts the lease for far less than this.
     const TOLERATED: Millis = Millis(5000);
     let text = "this node can't keep its lease, so its reads ask the leader; give all nodes a follower-lease of at \
-                least five times the round trip plus the time of a disk sync";
+                least five times the round trip plus the time of a disk sync, and look for slow reads with \
+                SLOWLOG GET";
     let has_lapsed =
         node.raft().follower_lease_unsteady_for() >= TOLERATED && node.strong.log().is_serving();
     has_lapsed.then(|| (Kind::LeaseLapses, text.to_owned()))
