@@ -71,9 +71,7 @@ pub fn member_config(case: &Case, id: usize, members: Members, incarnation: u64)
                 .leases
                 .as_ref()
                 .map_or(Millis(0), |leases| leases.duration(id, incarnation)),
-            has_follower_leases: config.leases.as_ref().is_some_and(|leases| {
-                leases.for_followers && leases.duration(id, incarnation).0 > 0
-            }),
+            has_follower_leases: config.has_follower_leases(id, incarnation),
             lease_max: Millis(config.lease_ms()),
             ..config.timing
         },

@@ -1,9 +1,13 @@
 //! Followers that read under a lease of their own.
 
 use base::{limits::Timing, probe::Mutant, time::Millis};
-use harness::cluster::Setup;
+use harness::cluster::{Cluster, Setup};
 
-use super::three::{Three, holds_but_not_with};
+use super::{
+    busy_deadlines::keep_busy,
+    sentinel::options,
+    three::{Three, holds_but_not_with},
+};
 
 const FIRST_CLUSTER_PORT: usize = 19000;
 const LEASE: Millis = Millis(1000);
@@ -128,15 +132,73 @@ fn other_keys_are_read_beside_a_write_in_flight() {
     assert_eq!(three.heard(reader, 10), "new 1");
 }
 
-#[test]
-fn readonly_on_the_cluster_port_reads_no_stale_value() {
+/// Whether a holder, after READONLY on its main port or another, reads at once beside a write in flight, and waits for that write.
+fn reads_freshly_after_readonly(first_port: Option<usize>) -> bool {
     let mut three = start(DATA);
-    let client = three.cluster.connect_to_port(three.nodes[1], FIRST_CLUSTER_PORT + three.nodes[1]);
+    let holder = three.nodes[1];
+    let client = match first_port {
+        Some(first) => three.cluster.connect_to_port(holder, first + holder),
+        None => three.cluster.connect(holder),
+    };
     assert_eq!(three.say(client, "READONLY"), "+OK");
     write_unseen(&mut three, "SET s new");
-    assert_eq!(three.say(client, "GET other\r\nGET s"), "1");
+    let early = three.say(client, "GET other\r\nGET s");
     three.cluster.heal();
-    assert_eq!(three.heard(client, 10), "new");
+    early == "1" && three.heard(client, 10) == "new"
+}
+
+#[test]
+fn readonly_reads_no_stale_value_on_either_port() {
+    assert!(reads_freshly_after_readonly(Some(FIRST_CLUSTER_PORT)));
+    holds_but_not_with(Mutant::ReadOnlySkipsLease, || reads_freshly_after_readonly(None));
+}
+
+#[test]
+fn readonly_reads_no_stale_value_at_a_node_that_is_cut_off() {
+    for (node, other) in [(0, 1), (1, 0)] {
+        let mut three = start("SET s old");
+        let reader = three.client(node, "READONLY\r\nGET s", "+OK old");
+        three.isolate(node);
+        three.cluster.advance(Millis(3 * LEASE.0));
+        assert_eq!(three.ask(other, "SET s new"), "+OK");
+        let reply = three.say(reader, "GET s") + &three.heard(reader, 5000);
+        assert!(reply.starts_with("-NOREPLICAS"), "{reply}");
+    }
+}
+
+#[test]
+fn readonly_still_reads_database_1_without_the_other_nodes() {
+    let mut three = start("SELECT 1\r\nSET a 1");
+    three.isolate(1);
+    assert_eq!(three.ask(1, "SELECT 1\r\nREADONLY\r\nGET a"), "+OK +OK 1");
+}
+
+#[test]
+fn a_node_that_is_cut_off_sends_its_readonly_clients_to_another() {
+    let mut cluster = Cluster::new(Setup { timing: TIMING, ..Setup::default() });
+    (0..3).for_each(|node| cluster.drive(node).expect("it is up").0.set_sentinel(options(node)));
+    let mut three = Three::of(cluster);
+    let reader = three.client(1, "READONLY\r\nGET a", "+OK $-1");
+    three.isolate(1);
+    three.cluster.advance(Millis(3 * LEASE.0));
+    assert!(three.cluster.is_closed(reader));
+}
+
+#[test]
+fn a_series_of_long_reads_at_a_holder_delays_writes_once() {
+    let mut three = start("SET a 1");
+    let (holder, writer) = (three.nodes[1], three.cluster.connect(three.nodes[0]));
+    let delays = [0; 3].map(|_| {
+        three.cluster.send(writer, b"SET a 2\r\n");
+        keep_busy(&mut three.cluster, &[holder], Millis(LEASE.0 / 2));
+        let is_delayed = three.cluster.peek_received(writer) == 0;
+        assert_eq!(three.heard(writer, LEASE.0), "+OK");
+        assert_eq!(three.ask(1, "GET a"), "2");
+        is_delayed
+    });
+    assert_eq!(delays, [true, false, false]);
+    three.cluster.advance(Millis(10 * LEASE.0));
+    assert!(takes_lease(&mut three, 1));
 }
 
 #[test]

@@ -20,7 +20,7 @@ fn turn_on(cluster: &mut Cluster, node: usize, advertise: Option<&str>) {
         .set_sentinel(SentinelOptions { advertise, ..options(node) });
 }
 
-fn options(node: usize) -> SentinelOptions {
+pub(crate) fn options(node: usize) -> SentinelOptions {
     SentinelOptions::new((FIRST_PORT + node) as u16, "mymaster")
 }
 

@@ -149,6 +149,12 @@ impl Config {
         silence.0 + dial.0 + redial_max.0
     }
 
+    /// Whether this incarnation of a node runs with `--follower-lease`.
+    pub fn has_follower_leases(&self, id: usize, incarnation: u64) -> bool {
+        let leases = self.leases.as_ref();
+        leases.is_some_and(|it| it.for_followers && it.duration(id, incarnation).0 > 0)
+    }
+
     /// Returns the longest read lease of any node.
     pub fn lease_ms(&self) -> u64 {
         self.leases.iter().flat_map(|leases| &leases.durations_ms).copied().max().unwrap_or(0)

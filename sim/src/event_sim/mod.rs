@@ -491,6 +491,7 @@ impl<'c> World<'c> {
             incarnation: host.incarnation,
             lacks_switch: !host.has_lost()
                 && host.node.as_ref().is_some_and(|node| !node.claims().has_switched_databases()),
+            has_follower_leases: self.case.config.has_follower_leases(id, host.incarnation),
             has_led: self.passed[id][Hook::Elected as usize] > 0,
         };
         let nodes = self.hosts.iter().enumerate().map(view).collect();

@@ -381,6 +381,7 @@ const BUGS_AND_ORACLES: &[(Mutant, &str)] = &[
     (Mutant::FollowsLateAclFile, "acl file"),
     (Mutant::PausesAlone, "pause"),
     (Mutant::ReadOnlyStays, "counter"),
+    (Mutant::ReadOnlySkipsLease, "counter"),
     (Mutant::NamesFirstMember, "sentinel"),
     (Mutant::KeepsOversizedWrite, "room"),
     (Mutant::AdmitsEveryRequest, "process memory"),

@@ -370,6 +370,8 @@ named! {
         FollowsLateAclFile => "follows_late_acl_file",
         /// READWRITE does not end READONLY.
         ReadOnlyStays => "readonly_stays",
+        /// L28: after READONLY, a node with leases for followers reads its own copy without a lease.
+        ReadOnlySkipsLease => "readonly_skips_lease",
         /// A Sentinel port names the first member as the master, whichever one leads.
         NamesFirstMember => "names_first_member",
         /// An archive uses a checkpoint before it has the log that was written during that checkpoint.

@@ -16,6 +16,8 @@ pub(in crate::event_sim) struct NodeView {
     pub(in crate::event_sim) incarnation: u64,
     /// Whether the node has been a leader at some time.
     pub(in crate::event_sim) has_led: bool,
+    /// Whether the node runs with `--follower-lease`.
+    pub(in crate::event_sim) has_follower_leases: bool,
     /// Whether the node runs without the record of STRONGDATABASES, although it has never lost data.
     pub(in crate::event_sim) lacks_switch: bool,
     /// Whether the node knows of other shards, and its own is in the newest assignment of any running node.

@@ -1,7 +1,8 @@
 //! What each kind of session sends, and the oracles for its replies.
 //!
 //! The sessions share a counter. Every value that a client has seen, by a READONLY read too, is committed. So no later
-//! increment, ordinary read or snapshot may show a lower one.
+//! increment, ordinary read or snapshot may show a lower one. Nor may a READONLY read at a node with leases for
+//! followers (L28).
 
 use base::{proto::integer, shards::ShardState, slot::Slot};
 use data::command::op::Answer;
@@ -151,11 +152,15 @@ impl<'c> Tasks<'c> {
             {
                 check_pause(progress, *for_ms, view)?;
             }
-            (Task::ReadOnly, [Answer::Ok, Answer::Ok, stale, Answer::Ok, fresh]) => {
-                let stale = number(stale).unwrap_or(0);
-                self.check_counter(progress, stale, 0, view)?;
+            (Task::ReadOnly, [Answer::Ok, Answer::Ok, first, Answer::Ok, fresh]) => {
+                let node = progress.before.nodes[progress.session.node];
+                let least = if node.has_follower_leases { progress.seen_before } else { 0 };
+                if let Some(first) = number(first) {
+                    self.check_counter(progress, first, least, view)?;
+                }
                 if let Some(fresh) = number(fresh) {
-                    self.check_counter(progress, fresh, progress.seen_before.max(stale), view)?;
+                    let least = progress.seen_before.max(number(first).unwrap_or(0));
+                    self.check_counter(progress, fresh, least, view)?;
                 }
             }
             (Task::Snapshot, [Answer::Bulk(part)]) => return self.copy(progress, part, view),

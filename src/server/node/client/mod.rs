@@ -78,6 +78,8 @@ pub(crate) struct Clients {
     pub(crate) table: Connections,
     pub(crate) accounts: Accounts,
     pub(crate) unix_socket: Option<Arc<UnixSocketOptions>>,
+    /// Whether READONLY has no effect in the strong databases (L28).
+    pub(crate) ignores_readonly: bool,
 
     pub(crate) executor: RecordExecutor,
     pub(crate) fan_outs: fan_out::FanOuts,
@@ -116,6 +118,7 @@ impl Clients {
                 access,
             ),
             unix_socket: None,
+            ignores_readonly: timing.has_follower_leases,
 
             executor: RecordExecutor::default(),
             fan_outs: Default::default(),
@@ -327,7 +330,9 @@ impl Clients {
 
     /// Closes the clients selected by `among` to which this node is of no use without a leader.
     pub(crate) fn close_those_of_leader(&mut self, why: &str, among: impl Fn(&Connection) -> bool) {
-        let is_useless = |client: &Client| client.needs_leader() && among(&client.connection);
+        let is_useless = |client: &Client| {
+            client.needs_leader(self.ignores_readonly) && among(&client.connection)
+        };
         let useless = self.table.iter().filter(|(_, client)| is_useless(client));
         let links: Vec<LinkId> = useless.map(|(link, _)| link).collect();
         if !links.is_empty() {

@@ -169,11 +169,11 @@ pub(super) fn proto<'a>(
     ok(reply)
 }
 
-/// READONLY. On the cluster port it has an effect only at a replica, as in Redis Cluster. Cluster clients send it
-/// whenever they read from a replica, so with leases for followers it has none there.
+/// READONLY. On the cluster port it has an effect only at a replica, as in Redis Cluster. With leases for
+/// followers it has none in the strong databases (L28), so a cluster client keeps the fast path.
 pub(super) fn read_only<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let is_replica = call.node.cluster_port.as_deref().is_some_and(ClusterPort::is_replica);
-    let may_be_stale = is_replica && !call.node.setup.timing.has_follower_leases;
+    let may_be_stale = is_replica && !call.node.clients.ignores_readonly;
     let connection = call.connection();
     connection.readonly = !connection.speaks_cluster() || may_be_stale;
     ok(reply)

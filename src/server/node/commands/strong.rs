@@ -15,6 +15,7 @@ use crate::{
     connections::{After, Submission},
 };
 use base::{
+    probe::{Mutant, planted},
     proto::{Args, Stored, Style},
     record::Db,
 };
@@ -178,8 +179,9 @@ pub(super) fn submit_admitted(
         transaction,
         scripts: &[],
         context: &context,
-        readonly: connection.is_readonly(),
         is_tracked: connection.is_tracked(),
+        readonly: connection.is_readonly()
+            && (!call.node.clients.ignores_readonly || planted(Mutant::ReadOnlySkipsLease)),
         ticket,
         after,
     };

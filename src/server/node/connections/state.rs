@@ -63,13 +63,13 @@ impl Client {
         SlowLogClient { address, name: self.connection.name().into() }
     }
 
-    /// Whether the client uses only strong databases, and without READONLY. Operators and their tools don't count:
-    /// their last request was about the node or the connection.
-    pub(crate) fn needs_leader(&self) -> bool {
+    /// Whether the client uses only strong databases, and has no READONLY in effect. Operators and their tools don't
+    /// count: their last request was about the node or the connection.
+    pub(crate) fn needs_leader(&self, ignores_readonly: bool) -> bool {
         let Self { connection, wrote, .. } = self;
         let uses_data = |last: &Spec| !matches!(last.group, Group::Connection | Group::Server);
         connection.db() == Db::STRONG
-            && !(wrote.majority || wrote.alone || connection.is_readonly())
+            && !(wrote.majority || wrote.alone || (connection.is_readonly() && !ignores_readonly))
             && (connection.is_subscribed() || connection.last().is_some_and(uses_data))
     }
 }
