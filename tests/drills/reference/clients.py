@@ -18,7 +18,6 @@ from support.cluster import Failed, Machine, until
 
 HERE = Path(__file__).resolve().parent
 PYTHON_PACKAGES = packages.INSTALLED / "reference"
-GLIDE = "valkey-glide-sync==2.6.0"
 # How long after a cluster serves every application must work again. BullMQ's timeout takes 12 s of that.
 RECOVERY_SECONDS = 25
 KEYS_PER_REQUEST = 1000
@@ -28,8 +27,8 @@ def install_packages(scratch: Path) -> None:
     """Installs the libraries, which is impossible once the run is in its namespaces."""
     packages.for_node(scratch)
     pins = scratch / "requirements.txt"
-    redis = re.findall("(?m)^redis==.*", (packages.HERE / "requirements.txt").read_text())[0]
-    pins.write_text(f"{redis}\n{GLIDE}\n")
+    lines = re.findall("(?m)^(?:redis|valkey-glide-sync)==.*\n", (packages.HERE / "requirements.txt").read_text())
+    pins.write_text("".join(lines))
     if not packages.is_current(PYTHON_PACKAGES, pins):
         packages.install(sys.executable, "-m", "pip", "install", "--upgrade", "--target", PYTHON_PACKAGES, "-r", pins)
         shutil.copy(pins, PYTHON_PACKAGES / "installed")

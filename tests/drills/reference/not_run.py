@@ -9,6 +9,7 @@ NOT_RUN = {
         "install.md": """in-place-of-redis-server from-a-release tarball container-image docker-compose
             man-pages-and-completions""",
     },
+    "is an example for a client; tests/ecosystem/zones runs it": {"zones.md": "ioredis lettuce redisson glide"},
     "sets up another cluster; tests/network runs it": {"install.md": "three-machines-without-a-package"},
     "is about a server that was started as redis-server": {
         "redis-server.md": "in-place-of-redis-server in-tests several-nodes",
