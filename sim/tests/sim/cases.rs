@@ -383,6 +383,7 @@ const BUGS_AND_ORACLES: &[(Mutant, &str)] = &[
     (Mutant::ReadOnlyStays, "counter"),
     (Mutant::ReadOnlySkipsLease, "counter"),
     (Mutant::NamesFirstMember, "sentinel"),
+    (Mutant::KeepsClientsOfOldRole, "roles"),
     (Mutant::KeepsOversizedWrite, "room"),
     (Mutant::AdmitsEveryRequest, "process memory"),
     (Mutant::KeepsSlowReaders, "process memory"),
