@@ -79,8 +79,6 @@ pub(crate) struct Clients {
     pub(crate) table: Connections,
     pub(crate) accounts: Accounts,
     pub(crate) unix_socket: Option<Arc<UnixSocketOptions>>,
-    /// Whether READONLY has no effect in the strong databases (L28).
-    pub(crate) ignores_readonly: bool,
 
     pub(crate) executor: RecordExecutor,
     pub(crate) fan_outs: fan_out::FanOuts,
@@ -120,7 +118,6 @@ impl Clients {
                 access,
             ),
             unix_socket: None,
-            ignores_readonly: timing.has_follower_leases,
 
             executor: RecordExecutor::default(),
             fan_outs: Default::default(),
@@ -333,9 +330,14 @@ impl Clients {
     }
 
     /// Closes the clients selected by `among` to which this node is of no use without a leader.
-    pub(crate) fn close_those_of_leader(&mut self, why: &str, among: impl Fn(&Connection) -> bool) {
+    pub(crate) fn close_those_of_leader(
+        &mut self,
+        why: &str,
+        timing: &Timing,
+        among: impl Fn(&Connection) -> bool,
+    ) {
         let is_useless = |client: &Client| {
-            client.needs_leader(self.ignores_readonly) && among(&client.connection)
+            client.needs_leader(timing.has_follower_leases) && among(&client.connection)
         };
         let useless = self.table.iter().filter(|(_, client)| is_useless(client));
         let links: Vec<LinkId> = useless.map(|(link, _)| link).collect();

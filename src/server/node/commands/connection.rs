@@ -177,7 +177,7 @@ pub(super) fn proto<'a>(
 /// followers it has none in the strong databases (L28), so a cluster client keeps the fast path.
 pub(super) fn read_only<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let is_replica = call.node.cluster_port.as_deref().is_some_and(ClusterPort::is_replica);
-    let may_be_stale = is_replica && !call.node.clients.ignores_readonly;
+    let may_be_stale = is_replica && !call.node.setup.timing.has_follower_leases;
     let connection = call.connection();
     connection.readonly = !connection.speaks_cluster() || may_be_stale;
     ok(reply)

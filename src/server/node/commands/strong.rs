@@ -181,7 +181,7 @@ pub(super) fn submit_admitted(
         context: &context,
         is_tracked: connection.is_tracked(),
         readonly: connection.is_readonly()
-            && (!call.node.clients.ignores_readonly || planted(Mutant::ReadOnlySkipsLease)),
+            && (!call.node.setup.timing.has_follower_leases || planted(Mutant::ReadOnlySkipsLease)),
         ticket,
         after,
     };

@@ -78,11 +78,15 @@ impl Node {
         self.update_sentinel(now);
         let Some(sentinel) = &mut self.sentinel else { return };
         if sentinel.poll_cut_off(now.mono) {
-            self.clients.close_those_of_leader(NO_LEADER, |_| true);
+            self.clients.close_those_of_leader(NO_LEADER, &self.setup.timing, |_| true);
         }
         if let Some(last) = sentinel.watch.poll_closed(now.mono) {
             let is_old = |client: &Connection| client.id() <= last && !client.speaks_cluster();
-            self.clients.close_those_of_leader("this cluster takes no writes any more", is_old);
+            self.clients.close_those_of_leader(
+                "this cluster takes no writes any more",
+                &self.setup.timing,
+                is_old,
+            );
         }
         while let Some(link) = self.sentinel.as_mut().and_then(|it| it.poll_released()) {
             self.ask_sentinel(now, link, &[]);
@@ -115,7 +119,11 @@ impl Node {
             self.clients.table.stop_replica_reads();
         }
         if is_cut_off {
-            self.clients.close_those_of_leader(NO_LEADER, Connection::speaks_cluster);
+            self.clients.close_those_of_leader(
+                NO_LEADER,
+                &self.setup.timing,
+                Connection::speaks_cluster,
+            );
         }
         let due = port.take_due();
         if due.is_empty() {
