@@ -132,7 +132,7 @@ fn other_keys_are_read_beside_a_write_in_flight() {
     assert_eq!(three.heard(reader, 10), "new 1");
 }
 
-/// Whether a holder, after READONLY on its main port or another, reads at once beside a write in flight, and waits for that write.
+/// Whether a holder, after READONLY, reads other keys beside a write in flight, and waits for that write.
 fn reads_freshly_after_readonly(first_port: Option<usize>) -> bool {
     let mut three = start(DATA);
     let holder = three.nodes[1];
