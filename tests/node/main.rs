@@ -15,6 +15,7 @@ mod cluster_problems;
 mod dialogues;
 mod direct;
 mod diverged;
+mod dotnet;
 mod eviction;
 mod execution_time;
 mod failover;
