@@ -191,7 +191,10 @@ fn a_sentinel_shows_that_it_is_one_and_announces_the_next_master() {
     three.isolate(0);
     let heard = three.heard(client, FAILOVER_MS);
     let next = 9000 + three.cluster.leader_beside(three.nodes[0]).expect("one was elected");
-    assert_eq!(heard, format!("message +switch-master mymaster 127.0.0.1 {first} 127.0.0.1 {next}"));
+    assert_eq!(
+        heard,
+        format!("message +switch-master mymaster 127.0.0.1 {first} 127.0.0.1 {next}")
+    );
 }
 
 /// Whether the library writes to the new leader, and not to the other follower, soon after the leader has failed.
@@ -210,7 +213,9 @@ fn the_library_finds_the_new_leader_without_a_sign_from_the_old_one() {
     let faults: [fn(&mut Three); 2] =
         [|three| three.cluster.crash(three.nodes[0]), |three| three.isolate(0)];
     for library in CHOOSERS {
-        for (has_sentinels, fault) in [true, false].into_iter().flat_map(|it| faults.map(|f| (it, f))) {
+        for (has_sentinels, fault) in
+            [true, false].into_iter().flat_map(|it| faults.map(|f| (it, f)))
+        {
             holds_but_not_with(Mutant::KeepsClientsOfOldRole, || {
                 finds_the_new_leader(library, has_sentinels, fault)
             });
@@ -227,7 +232,8 @@ fn in_a_transfer_the_library_always_has_a_master_and_ends_with_one() {
         let operator = three.cluster.connect(three.nodes[2]);
         let request = format!("FAILOVER TO 127.0.0.1 {}", 9000 + three.nodes[1]);
         send(&mut three, operator, &[request]);
-        let steps: Vec<Vec<bool>> = (0..1000).map(|_| run(&mut three, &mut endpoints, 10)).collect();
+        let steps: Vec<Vec<bool>> =
+            (0..1000).map(|_| run(&mut three, &mut endpoints, 10)).collect();
         let paused = steps.iter().filter(|step| !step.contains(&true)).count();
         assert!(paused <= 2, "{library:?} had no master for {paused} steps");
         assert_eq!(steps[999], [false, true, false], "{library:?}");
