@@ -1,7 +1,7 @@
-"""The applications: each is an example in docs/develop, and a program of this folder that imports it.
+"""The applications: each is a client's setup, such as an example in docs/develop, and a program that imports it.
 
-A program prints `acknowledged N` for each number that it has written or added as a job, and `done N` for each job
-that has run.
+A program prints `acknowledged N` for each number that it has appended to the list $KEY or added as a job, `done N` for
+each job that has run, and `received TEXT` for each event or message, if it subscribes to any.
 
 go-redis and the libraries for Java, PHP and Ruby run only with --all or --only. The latter are not installed here, but
 found through CLASSPATH, PHP_AUTOLOAD (the path of an `autoload.php`) and Ruby's load path.
@@ -17,6 +17,7 @@ import signal
 import subprocess
 import threading
 import time
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -32,12 +33,14 @@ PAGES = [
 ]
 # The ports that the examples use: those of `quorate demo`, of the proxy, and of the name with three addresses.
 NODE_PORTS, SENTINEL_PORTS, PROXY_PORT, SHARED_PORT = (9000, 9001, 9002), (26379, 26380, 26381), 6379, 7000
+CELERY_FLAGS = "--without-mingle --without-gossip --without-heartbeat"
+Command = Sequence[str | Path]
 
 
 @dataclass(frozen=True)
 class Application:
     name: str
-    # The heading of its example.
+    # The heading of its example; empty if it has `code` or `build`.
     heading: str
     program: str
     needs: str
@@ -50,6 +53,10 @@ class Application:
     library: str = ""
     # In Java, the expression that appends `value` to the list `key`.
     appends: str = ""
+    # Its setup by language, in place of an example.
+    code: dict[str, str] = field(default_factory=dict)
+    # For a program that `prepare` does not know: fills a folder, and returns the commands to run in it.
+    build: Callable[[Path], list[Command]] | None = None
 
     def runs_by_default(self) -> bool:
         return self.needs != "go" and not self.library
@@ -154,71 +161,94 @@ def examples(heading: str, place: Place) -> dict[str, str]:
     return dict(re.findall(r"^```(\w+)\n(.*?)^```", section, flags=re.M | re.S))
 
 
+def prepare(application: Application, place: Place, home: Path) -> list[Command]:
+    """Creates a folder with the application's files, and returns the commands that run it there."""
+    home.mkdir()
+    if application.build:
+        return application.build(home)
+    if place.authority:
+        shutil.copy(place.authority, home)
+    code = application.code or examples(application.heading, place)
+    commands = prepare_program(application, code, home)
+    if application.is_proxied:
+        (home / "haproxy.cfg").write_text(code.get("haproxy") or examples("HAProxy", place)["haproxy"])
+        commands.insert(0, ["haproxy", "-db", "-f", "haproxy.cfg"])
+    return commands
+
+
+def prepare_program(application: Application, code: dict[str, str], home: Path) -> list[Command]:
+    program = HERE / application.program
+    if program.suffix == ".mjs":
+        packages.for_node(home, program)
+        names = "connection, queue" if application.is_queue else "client"
+        (home / "example.mjs").write_text(f"{code['js']}export {{ {names} }};\n")
+        return [["node", program.name]]
+    shutil.copy(program, home)
+    if program.suffix == ".go":
+        (home / "example.go").write_text(f"package main\n\n{code['go']}")
+        return [[packages.build_go(home)]]
+    if program.suffix == ".java":
+        return prepare_java(application, code["java"], home)
+    if program.suffix == ".php":
+        (home / "example.php").write_text(f"<?php\n{code['php']}")
+        return [["php", program.name]]
+    if program.name == "writer.rb":
+        (home / "example.rb").write_text(f"{code['ruby']}CLIENT = client\n")
+        return [["ruby", program.name]]
+    if program.suffix == ".rb":
+        (home / "example.rb").write_text(code["ruby"])
+        return [["sidekiq", "--require", f"./{program.name}", "--concurrency", "1"], ["ruby", program.name]]
+    (home / "example.py").write_text(code["python"])
+    commands: list[Command] = [[packages.python(), program.name]]
+    if application.is_queue:
+        worker = ["-m", "celery", "-A", program.stem, "worker", "--concurrency", "1"]
+        commands.insert(0, [packages.python(), *worker, *code.get("flags", CELERY_FLAGS).split()])
+    return commands
+
+
+def prepare_java(application: Application, example: str, home: Path) -> list[Command]:
+    imports, _, statements = example.partition("\n\n")
+    method = f"{statements}return (key, value) -> {application.appends};"
+    head = "static java.util.function.BiConsumer<String, String> connect()"
+    (home / "Example.java").write_text(f"{imports}\nclass Example {{ {head} {{\n{method}\n}} }}\n")
+    packages.install("javac", home / "Example.java", home / "Writer.java")
+    return [["java", "-XX:TieredStopAtLevel=1", "-cp", f"{os.environ.get('CLASSPATH', '')}:.", "Writer"]]
+
+
 class Running:
     """A running application and its output. Its processes end when the stack exits."""
 
-    def __init__(self, machine: Machine, application: Application, place: Place) -> None:
-        self.stack, self.application, self.home = machine.stack, application, machine.folder / application.name
+    def __init__(self, machine: Machine, application: Application) -> None:
+        self.machine, self.application = machine, application
+        self.log_file = machine.folder / f"{application.name}.errors"
+        self.processes: list[subprocess.Popen[bytes]] = []
         self.acknowledged: list[int] = []
         self.done: list[int] = []
+        self.received: list[bytes] = []
         self.steps: list[float] = []
-        self.home.mkdir()
-        code = examples(application.heading, place)
-        self.variables = place.variables | dict(KEY=place.prefix + application.name)
-        if place.authority:
-            shutil.copy(place.authority, self.home)
-        if application.is_proxied:
-            (self.home / "haproxy.cfg").write_text(examples("HAProxy", place)["haproxy"])
-            self.start("haproxy", "-db", "-f", "haproxy.cfg")
-        self.start_program(code)
+        machine.stack.callback(self.end)
 
-    def start_program(self, code: dict[str, str]) -> None:
-        program = HERE / self.application.program
-        if program.suffix == ".mjs":
-            packages.for_node(self.home, program)
-            names = "connection, queue" if self.application.is_queue else "client"
-            (self.home / "example.mjs").write_text(f"{code['js']}export {{ {names} }};\n")
-            return self.start("node", program.name)
-        shutil.copy(program, self.home)
-        if program.suffix == ".go":
-            (self.home / "example.go").write_text(f"package main\n\n{code['go']}")
-            return self.start(packages.build_go(self.home))
-        if program.suffix == ".java":
-            return self.start_java(code["java"])
-        if program.suffix == ".php":
-            (self.home / "example.php").write_text(f"<?php\n{code['php']}")
-            return self.start("php", program.name)
-        if program.name == "writer.rb":
-            (self.home / "example.rb").write_text(f"{code['ruby']}CLIENT = client\n")
-            return self.start("ruby", program.name)
-        if program.suffix == ".rb":
-            (self.home / "example.rb").write_text(code["ruby"])
-            self.start("sidekiq", "--require", f"./{program.name}", "--concurrency", "1")
-            return self.start("ruby", program.name)
-        (self.home / "example.py").write_text(code["python"])
-        if self.application.is_queue:
-            # A worker that may hold only one job takes no more once it has failed to acknowledge one.
-            flags = ["--concurrency", "1", "--prefetch-multiplier", "2"]
-            flags += ["--without-mingle", "--without-gossip", "--without-heartbeat"]
-            self.start(packages.python(), "-m", "celery", "-A", program.stem, "worker", *flags)
-        return self.start(packages.python(), program.name)
+    @staticmethod
+    def at(machine: Machine, application: Application, place: Place) -> Running:
+        """Prepares an application, and starts it."""
+        running, home = Running(machine, application), machine.folder / application.name
+        running.start(prepare(application, place, home), home, place)
+        return running
 
-    def start_java(self, example: str) -> None:
-        imports, _, statements = example.partition("\n\n")
-        method = f"{statements}return (key, value) -> {self.application.appends};"
-        head = "static java.util.function.BiConsumer<String, String> connect()"
-        (self.home / "Example.java").write_text(f"{imports}\nclass Example {{ {head} {{\n{method}\n}} }}\n")
-        packages.install("javac", self.home / "Example.java", self.home / "Writer.java")
-        self.start("java", "-XX:TieredStopAtLevel=1", "-cp", f"{os.environ.get('CLASSPATH', '')}:.", "Writer")
+    def start(self, commands: list[Command], home: Path, place: Place) -> None:
+        variables = os.environ | place.variables | dict(KEY=place.prefix + self.application.name)
+        for command in commands:
+            with open(self.log_file, "ab") as log:
+                process = subprocess.Popen(
+                    command, cwd=home, env=variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log,
+                    process_group=0,
+                )
+            self.processes.append(process)
+            threading.Thread(target=self.listen, args=(process,), daemon=True).start()
 
-    def start(self, *command: str | Path) -> None:
-        with open(self.home / "log", "ab") as log:
-            process = subprocess.Popen(
-                command, cwd=self.home, env=os.environ | self.variables, stdout=subprocess.PIPE, stderr=log,
-                start_new_session=True,
-            )
-        self.stack.callback(end_group, process)
-        threading.Thread(target=self.listen, args=(process,), daemon=True).start()
+    def end(self) -> None:
+        while self.processes:
+            end_group(self.processes.pop())
 
     def listen(self, process: subprocess.Popen[bytes]) -> None:
         step = b"done" if self.application.is_queue else b"acknowledged"
@@ -227,6 +257,8 @@ class Running:
                 (self.done if found[1] == b"done" else self.acknowledged).append(int(found[2]))
                 if found[1] == step:
                     self.steps.append(time.monotonic())
+            elif line.startswith(b"received "):
+                self.received.append(line)
 
     def steps_since(self, moment: float) -> int:
         return sum(at > moment for at in self.steps)
@@ -241,7 +273,7 @@ class Running:
         return f"{text}, {len(not_done)} not done, first {not_done[:8]}" if self.application.is_queue else text
 
     def log(self) -> str:
-        return f"{self.application.name}:\n{(self.home / 'log').read_text()[-3000:]}"
+        return f"{self.application.name}:\n{self.log_file.read_text(errors='replace')[-3000:]}"
 
 
 def end_group(process: subprocess.Popen[bytes]) -> None:

@@ -7,7 +7,7 @@ import { connection, queue } from './example.mjs';
 const NUMBERS_MAX = 10_000;
 const INTERVAL_MS = 40;
 // A job that was taken by a reply that got lost runs when its lock has expired: by default after a minute.
-const STALLED = { lockDuration: 1500, stalledInterval: 500, maxStalledCount: 10 };
+const STALLED = process.env.DEFAULTS ? {} : { lockDuration: 1500, stalledInterval: 500, maxStalledCount: 10 };
 
 const worker = new Worker(queue.name, async (job) => console.log(`done ${job.data}`), { connection, ...STALLED });
 [queue, worker].forEach((part) => part.on('error', console.error));
