@@ -1,5 +1,5 @@
 // Appends numbers to a list with the client of an example, and goes on after errors. As in a web server, a request does
-// not wait for the one before it.
+// not wait for the one before it. Each number is also published, and received by the same client.
 
 using System;
 using System.Threading;
@@ -14,6 +14,8 @@ static class Writer
     public static void Run(IDatabase db)
     {
         var key = Environment.GetEnvironmentVariable("KEY");
+        db.Multiplexer.GetSubscriber()
+            .Subscribe(RedisChannel.Literal(key), (_, number) => Console.WriteLine($"received {number}"));
         for (var number = 0; number < NumbersMax; number++)
         {
             _ = Append(db, key, number);
@@ -27,6 +29,7 @@ static class Writer
         {
             await db.ListRightPushAsync(key, number);
             Console.WriteLine($"acknowledged {number}");
+            await db.PublishAsync(RedisChannel.Literal(key), number);
         }
         catch (Exception error) when (error is RedisException or RedisTimeoutException or RedisCommandException)
         {

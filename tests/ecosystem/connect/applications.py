@@ -3,8 +3,9 @@
 A program prints `acknowledged N` for each number that it has appended to the list $KEY or added as a job, `done N` for
 each job that has run, and `received TEXT` for each event or message, if it subscribes to any.
 
-go-redis and the libraries for Java, PHP and Ruby run only with --all or --only. The latter are not installed here, but
-found through CLASSPATH, PHP_AUTOLOAD (the path of an `autoload.php`) and Ruby's load path.
+go-redis and the libraries for Java, .NET, PHP and Ruby run only with --all or --only. The latter are not installed
+here, but found through CLASSPATH, STACKEXCHANGE_REDIS (a folder with its assemblies and those that it needs),
+PHP_AUTOLOAD (the path of an `autoload.php`) and Ruby's load path.
 """
 
 from __future__ import annotations
@@ -85,6 +86,8 @@ def choose(options: argparse.Namespace, applications: list[Application]) -> list
 
 
 def has_library(program: str, library: str) -> bool:
+    if program == "dotnet":
+        return "STACKEXCHANGE_REDIS" in os.environ
     check = {
         "javac": ["javap", library],
         "php": ["php", "-r", f"require getenv('PHP_AUTOLOAD'); exit((int) !class_exists('{library}'));"],
@@ -189,6 +192,8 @@ def prepare_program(application: Application, code: dict[str, str], home: Path) 
         return [[packages.build_go(home)]]
     if program.suffix == ".java":
         return prepare_java(application, code["java"], home)
+    if program.suffix == ".cs":
+        return prepare_dotnet(code["csharp"], home)
     if program.suffix == ".php":
         (home / "example.php").write_text(f"<?php\n{code['php']}")
         return [["php", program.name]]
@@ -213,6 +218,14 @@ def prepare_java(application: Application, example: str, home: Path) -> list[Com
     (home / "Example.java").write_text(f"{imports}\nclass Example {{ {head} {{\n{method}\n}} }}\n")
     packages.install("javac", home / "Example.java", home / "Writer.java")
     return [["java", "-XX:TieredStopAtLevel=1", "-cp", f"{os.environ.get('CLASSPATH', '')}:.", "Writer"]]
+
+
+def prepare_dotnet(example: str, home: Path) -> list[Command]:
+    (home / "Example.cs").write_text(f"{example}Writer.Run(db);\n")
+    project = shutil.copy(HERE / "Writer.csproj", home)
+    build = ["dotnet", "build", project, "--source", home, "--output", home / "out", "--disable-build-servers"]
+    packages.install("env", "DOTNET_CLI_TELEMETRY_OPTOUT=1", *build)
+    return [["dotnet", "out/Writer.dll"]]
 
 
 class Running:
