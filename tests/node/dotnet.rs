@@ -223,6 +223,23 @@ fn the_library_finds_the_new_leader_without_a_sign_from_the_old_one() {
     }
 }
 
+/// The library subscribes at any replica when it has lost its master. Whenever a handshake ends before that is
+/// confirmed, it subscribes at the master too, and receives every message twice.
+#[test]
+fn a_subscription_during_the_election_is_confirmed_long_before_the_new_leader_closes() {
+    let mut three = start(true, true);
+    let mut followers = [1, 2].map(|node| Endpoint::connect(&mut three, V3, node));
+    run(&mut three, &mut followers, 50);
+    let clients = followers.map(|endpoint| endpoint.client);
+    three.cluster.crash(three.nodes[0]);
+    clients.iter().for_each(|client| send(&mut three, *client, &["SUBSCRIBE news"]));
+    let are_confirmed = |it: &Cluster| clients.iter().all(|client| it.peek_received(*client) > 0);
+    let is_one_closed = |it: &Cluster| clients.iter().any(|client| it.is_closed(*client));
+    assert!(three.cluster.advance_until(Millis(FAILOVER_MS), are_confirmed));
+    assert!(!three.cluster.advance_until(Millis(50), is_one_closed));
+    assert!(three.cluster.advance_until(Millis(100), is_one_closed));
+}
+
 #[test]
 fn in_a_transfer_the_library_always_has_a_master_and_ends_with_one() {
     for (library, has_sentinels) in CHOOSERS.into_iter().flat_map(|it| [(it, true), (it, false)]) {

@@ -21,6 +21,10 @@ const COMPLETION_MAX: Millis = Millis(1000);
 /// How long a node that serves again waits for clients to ask for its role, if all nodes are masters. A monitor that
 /// polls keeps its connection that way.
 const RECHECK: Millis = Millis(1000);
+/// How long a new leader keeps the clients that take it for a replica. When the old leader goes, StackExchange.Redis
+/// subscribes at a follower, which confirms that after the election. If it reconnects here before it has that
+/// confirmation, it subscribes here too, and receives every message twice from then on.
+const PROMOTION_DELAY: Millis = Millis(100);
 /// How long a former leader keeps its clients, which it still serves. Those that poll the role or listen to a Sentinel
 /// leave by themselves meanwhile, with a shorter pause than after a close.
 const DEMOTION_DELAY: Millis = Millis(3000);
@@ -45,7 +49,7 @@ pub(crate) struct Roles {
     /// The clients by the role that they were last told.
     told_master: BTreeMap<LinkId, Interest>,
     told_replica: BTreeMap<LinkId, Interest>,
-    /// When `told_replica` is outdated, if all nodes are masters.
+    /// When `told_replica` is outdated.
     recheck_until: Option<Instant>,
     demoted: Option<Demotion>,
     /// The clients that are to be closed between two requests, and by when at the latest.
@@ -98,6 +102,8 @@ impl Roles {
         has_sentinel: bool,
         table: &Connections,
     ) {
+        let leads = leader == Some(me) && !planted(Mutant::KeepsClientsOfOldRole);
+        self.recheck(now, leads.then_some(PROMOTION_DELAY), table);
         let Some(leader) = leader else {
             // This node may lead again.
             return self.demoted.iter_mut().for_each(|it| it.until = now + DEMOTION_DELAY);
@@ -105,10 +111,6 @@ impl Roles {
         let has_led = self.leader.replace(leader) == Some(me);
         if leader == me {
             self.demoted = None;
-            if !self.told_replica.is_empty() && !planted(Mutant::KeepsClientsOfOldRole) {
-                let links = take_believers(&mut self.told_replica, table);
-                self.outdate(now, links);
-            }
         } else if has_led || (self.demoted.is_none() && !self.told_master.is_empty()) {
             let ids = table.iter().map(|(_, client)| client.connection.id());
             let last_client = ids.max().filter(|_| has_led && has_sentinel);
@@ -127,8 +129,13 @@ impl Roles {
 
     /// Reports whether this node serves, if all nodes are masters.
     pub(crate) fn on_serving(&mut self, now: Instant, serves: bool, table: &Connections) {
-        let waits = serves && !self.told_replica.is_empty();
-        self.recheck_until = waits.then(|| self.recheck_until.unwrap_or(now + RECHECK));
+        self.recheck(now, serves.then_some(RECHECK), table);
+    }
+
+    /// Outdates `told_replica` once this node has been a master for `delay`, which is `None` while it is no master.
+    fn recheck(&mut self, now: Instant, delay: Option<Millis>, table: &Connections) {
+        let delay = delay.filter(|_| !self.told_replica.is_empty());
+        self.recheck_until = delay.map(|delay| self.recheck_until.unwrap_or(now + delay));
         if self.recheck_until.take_if(|until| *until <= now).is_some() {
             let links = take_believers(&mut self.told_replica, table);
             self.outdate(now, links);
