@@ -102,8 +102,7 @@ impl Roles {
         has_sentinel: bool,
         table: &Connections,
     ) {
-        let leads = leader == Some(me) && !planted(Mutant::KeepsClientsOfOldRole);
-        self.recheck(now, leads.then_some(PROMOTION_DELAY), table);
+        self.recheck(now, (leader == Some(me)).then_some(PROMOTION_DELAY), table);
         let Some(leader) = leader else {
             // This node may lead again.
             return self.demoted.iter_mut().for_each(|it| it.until = now + DEMOTION_DELAY);
@@ -143,7 +142,7 @@ impl Roles {
     }
 
     fn outdate(&mut self, now: Instant, links: Vec<LinkId>) {
-        for link in links {
+        for link in links.into_iter().filter(|_| !planted(Mutant::KeepsClientsOfOldRole)) {
             self.outdated.entry(link).or_insert(now + COMPLETION_MAX);
         }
     }
@@ -186,6 +185,10 @@ impl Roles {
         endings
     }
 
+    pub(crate) fn is_shut(&self, link: LinkId) -> bool {
+        self.shut.contains(&link)
+    }
+
     /// Returns the shut clients that have all their replies.
     pub(crate) fn take_finished(&mut self, table: &Connections) -> Vec<LinkId> {
         let is_finished =
@@ -206,8 +209,8 @@ impl Roles {
     }
 }
 
-/// Empties `told`, and returns the clients that may act on the role. StackExchange.Redis takes it from HELLO, and so must
-/// any client whose user may not run INFO.
+/// Empties `told`, and returns the clients that may act on the role. StackExchange.Redis takes it from HELLO, and so
+/// must any client whose user may not run INFO.
 fn take_believers(told: &mut BTreeMap<LinkId, Interest>, table: &Connections) -> Vec<LinkId> {
     let reads_hello = |Client { connection, .. }: &Client| {
         connection.library()[0].starts_with(b"SE.Redis") || !connection.may_run("info")
