@@ -25,6 +25,7 @@ mod full_shards;
 mod health;
 mod hot_keys;
 mod index_limits;
+mod java;
 mod json;
 mod large_requests;
 mod large_values;

@@ -92,7 +92,7 @@ pub(crate) struct BlockState {
 pub enum Unblock {
     /// CLIENT UNBLOCK with ERROR.
     Error,
-    /// The client has closed its side of the connection, or the node is stopping. Later requests don't block either.
+    /// The client has closed its side of the connection, or the node is closing it. Later requests don't block either.
     Left,
     /// CLIENT UNBLOCK.
     Timeout,

@@ -458,8 +458,14 @@ impl Node {
         let table = &mut self.clients.table;
         let sent_first_line = !was_undecided && table.current().connection.is_undecided();
         table.end_run(now);
-        if matches!(input, Input::Eof | Input::Shutdown) && table.get(link).is_some() {
-            self.strong.end_block(link, Unblock::Left, &self.tables);
+        if matches!(input, Input::Eof | Input::Shutdown)
+            && let Some(client) = table.get(link)
+        {
+            // A node that stops must not report a timeout to a client that waits without one.
+            let withdraws =
+                matches!(input, Input::Shutdown) && client.connection.replies.places() == 1;
+            let ending = if withdraws { Unblock::Withdrawn } else { Unblock::Left };
+            self.strong.end_block(link, ending, &self.tables);
         }
         if sent_first_line {
             self.clients.pauses.expect(now, link, table);
