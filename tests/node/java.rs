@@ -38,8 +38,9 @@ impl Stage {
         let mut cluster = Cluster::new(Setup::default());
         for node in 0..3 {
             let options = SentinelOptions::new((FIRST_SENTINEL_PORT + node) as u16, "mymaster");
-            let options = SentinelOptions { lists_replicas: true, ..options };
-            cluster.drive(node).expect("it is up").0.set_sentinel(options);
+            let (running, _) = cluster.drive(node).expect("it is up");
+            running.present_followers_as_replicas();
+            running.set_sentinel(options);
         }
         Self(Three::of(cluster))
     }
