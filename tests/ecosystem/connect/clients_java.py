@@ -27,42 +27,42 @@ import io.lettuce.core.masterreplica.MasterReplica;
 
 var client = RedisClient.create();
 """
-# The codec only makes the stored numbers readable.
-REDISSON = """import org.redisson.Redisson;
+# Redisson's pause depends on when it polls, and which Sentinel, so a job is added only after six clients have written.
+# The pause is then the longest of theirs. The codec only makes the stored numbers readable.
+REDISSON = """import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+import org.redisson.Redisson;
 import org.redisson.client.codec.StringCodec;
 import org.redisson.config.Config;
 
 var config = new Config().setCodec(StringCodec.INSTANCE);
-config.{mode};
-var client = Redisson.create(config);
-var name = System.getenv("KEY");
-"""
-REDISSON_MODES = {
-    "Redisson": f'useSentinelServers().setMasterName("{MASTER_NAME}")'
-    f""".addSentinelAddress({for_each_address('"redis://{}"', SENTINEL_PORT)})""",
-    "Redisson-replicated": f"""useReplicatedServers().addNodeAddress({for_each_address('"redis://{}"', PORT)})""",
-}
-# Each number also creates a key, which causes one keyspace event even if the command is sent again.
-SUBSCRIBER = """client.getPatternTopic("__keyspace@0__:" + name + ":*")
+config.MODE;
+var clients = Stream.generate(() -> Redisson.create(config)).limit(6).toList();
+var first = clients.get(0);
+first.getPatternTopic("__keyspace@0__:" + System.getenv("KEY") + ":event:*")
     .addListener(String.class, (pattern, channel, event) -> System.out.println("received " + channel));
-"""
-APPENDS_WITH_EVENT = """{
-    client.getList(key).add(value);
-    client.getBucket(key + ":" + value).setIfAbsentAsync(value);
-}"""
-WORKER = """var queue = client.<String>getBlockingQueue(name);
+var queue = first.<String>getBlockingQueue(System.getenv("KEY"));
 new Thread(() -> {
     for (int taken = 0; taken < Writer.NUMBERS_MAX; taken++) {
         try {
-            System.out.println("done " + queue.take());
+            System.out.println("done " + Integer.parseInt(queue.take()));
         } catch (InterruptedException | RuntimeException error) {
             System.err.println(error);
         }
     }
 }).start();
 """
-LOCK = 'var lock = client.getLock(name + ":lock");\n'
-APPENDS_UNDER_LOCK = "{ lock.lock(); try { client.getList(key).add(value); } finally { lock.unlock(); } }"
+# Each number also creates a key, which causes one keyspace event even if the command is sent again.
+ADDS_JOB = """{
+    var writes = clients.stream().map(client -> client.getList(key + ":list").addAsync(value).toCompletableFuture());
+    CompletableFuture.allOf(writes.toArray(CompletableFuture[]::new)).join();
+    first.getBucket(key + ":event:" + value).setIfAbsentAsync(value);
+    queue.add(value);
+}"""
+URI = '"redis://{}"'
+SENTINEL_MODE = f'useSentinelServers().setMasterName("{MASTER_NAME}")'
+SENTINEL_MODE += f".addSentinelAddress({for_each_address(URI, SENTINEL_PORT)})"
+REPLICATED_MODE = f"useReplicatedServers().addNodeAddress({for_each_address(URI, PORT)})"
 
 
 def application(name: str, library: str, code: str, appends: str, is_queue: bool = False) -> Application:
@@ -76,13 +76,8 @@ def lettuce(name: str, connection: str) -> Application:
     return application(name, "io.lettuce.core.RedisClient", code, "commands.rpush(key, value)")
 
 
-def redisson(name: str, mode: str) -> list[Application]:
-    library, setup = "org.redisson.Redisson", REDISSON.format(mode=mode)
-    return [
-        application(name, library, setup + SUBSCRIBER, APPENDS_WITH_EVENT),
-        application(f"{name}-queue", library, setup + WORKER, "queue.add(value)", is_queue=True),
-        application(f"{name}-lock", library, setup + LOCK, APPENDS_UNDER_LOCK),
-    ]
+def redisson(name: str, mode: str) -> Application:
+    return application(name, "org.redisson.Redisson", REDISSON.replace("MODE", mode), ADDS_JOB, is_queue=True)
 
 
 CLIENTS = [
@@ -90,5 +85,6 @@ CLIENTS = [
     lettuce("Lettuce", f"client.connect({SENTINEL_URI})"),
     lettuce("Lettuce-MasterReplica", f"MasterReplica.connect(client, StringCodec.UTF8, {SENTINEL_URI})"),
     lettuce("Lettuce-list", f"MasterReplica.connect(client, StringCodec.UTF8, List.of({NODE_URIS}))"),
-    *(one for name, mode in REDISSON_MODES.items() for one in redisson(name, mode)),
+    redisson("Redisson", SENTINEL_MODE),
+    redisson("Redisson-replicated", REPLICATED_MODE),
 ]
