@@ -22,21 +22,20 @@ const client = new Redis({{ sentinels: {OBJECTS}, name: 'mymaster' }});
 IOREDIS_EVENTS = f"""import Redis from 'ioredis';
 const [writer, subscriber] = [1, 2].map(() => new Redis({{ sentinels: {OBJECTS}, name: 'mymaster' }}));
 await subscriber.on('pmessage', (_, channel) => console.log(`received ${{channel}}`)).psubscribe('*ioredis-event:*');
+const script = "if redis.call('SETNX', KEYS[1], 1) == 1 then redis.call('PUBLISH', KEYS[1], 1) end";
 const client = {{
-  rpush: async (key, number) => {{
-    await writer.rpush(key, number);
-    await writer.eval(
-      "if redis.call('SETNX', KEYS[1], 1) == 1 then redis.call('PUBLISH', KEYS[1], 1) end", 1, `ioredis-event:${{number}}`);
-  }},
+  rpush: (key, number) => writer.rpush(key, number).then(() => writer.eval(script, 1, `ioredis-event:${{number}}`)),
 }};
 """
 NODE_REDIS = f"""import {{ createSentinel }} from 'redis';
 const client = createSentinel({{ name: 'mymaster', sentinelRootNodes: {OBJECTS} }});
 await client.on('error', console.error).connect();
 """
+# go-redis stays with whichever Sentinel answers first, and learns the others from it. Given only the one that will
+# fail, it meets its worst case in every round, and not by chance.
 GO_REDIS = f"""import "github.com/redis/go-redis/v9"
 var client = redis.NewFailoverClient(&redis.FailoverOptions{{
-    MasterName: "mymaster", SentinelAddrs: []string{{{json.dumps(SENTINELS)[1:-1]}}},
+    MasterName: "mymaster", SentinelAddrs: []string{{"{SENTINELS[0]}"}},
 }})
 """
 BULLMQ = f"""import {{ Queue }} from 'bullmq';

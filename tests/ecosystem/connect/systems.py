@@ -54,9 +54,10 @@ class Host:
 
     def start(self, command: list[str]) -> None:
         with open(self.machine.folder / f"{self.name}.log", "ab") as log:
-            self.servers.append(subprocess.Popen(command, cwd=self.home, stdout=log, stderr=log))
-        self.machine.stack.enter_context(self.servers[-1])
-        self.machine.stack.callback(self.servers[-1].kill)
+            # In the shell's process group, a frozen server would be woken when that shell ends.
+            server = subprocess.Popen(command, cwd=self.home, stdout=log, stderr=log, start_new_session=True)
+        self.servers.append(self.machine.stack.enter_context(server))
+        self.machine.stack.callback(server.kill)
 
     def fail(self, fault: str) -> None:
         if fault == "silent":
