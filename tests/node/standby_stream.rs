@@ -1,6 +1,7 @@
 //! Standbys that read the log of three nodes. These nodes read nothing from disk; `tests/cluster` covers that.
 
 use base::{probe::Mutant, time::Millis};
+use harness::cluster::{Cluster, Setup};
 
 use super::three::{Three, holds_but_not_with};
 

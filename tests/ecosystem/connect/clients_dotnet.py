@@ -1,4 +1,4 @@
-"""StackExchange.Redis as `defaults` measures it, with nothing but addresses. It is found through STACKEXCHANGE_REDIS."""
+"""StackExchange.Redis as `defaults` measures it, with nothing but addresses."""
 
 from __future__ import annotations
 
