@@ -19,6 +19,8 @@ pub(in crate::event_sim) struct NodeView {
     pub(in crate::event_sim) incarnation: u64,
     /// Whether the node has been a leader at some time.
     pub(in crate::event_sim) has_led: bool,
+    /// Whether the node runs with `--follower-lease`.
+    pub(in crate::event_sim) has_follower_leases: bool,
     /// Whether Raft says that the node leads now.
     pub(in crate::event_sim) leads: bool,
     /// The leader that serves the node's clients, and its term. `None` also if the node refuses all of their writes.
