@@ -4,15 +4,13 @@
 //! waste and small tables. The data may take the limit less a reserve. What the data leave is the *room*, of which
 //! queues and buffers get shares. This file only computes; `handlers/memory` applies the results.
 
-use std::collections::BTreeMap;
-
 use base::{
-    members::Votes,
     probe::{Mutant, planted},
-    record::NodeId,
     time::{Instant, Millis},
 };
 use strong::Allowance;
+
+use super::members::MemberMemory;
 
 /// What the process is assumed to need besides its ledger, unless it is measured to need more. Under a limit of less
 /// than four times as much, a quarter of the limit is assumed.
@@ -80,11 +78,11 @@ pub(crate) struct MemoryReport {
 }
 
 impl MemoryReport {
-    fn unmeasured(limit: u64) -> Self {
+    pub(super) fn unmeasured(limit: u64) -> Self {
         Self { limit, unlisted: UNLISTED_MIN.min(limit / 4), ceiling: u64::MAX }
     }
 
-    fn data_max(self) -> u64 {
+    pub(super) fn data_max(self) -> u64 {
         let reserve =
             (self.limit / RESERVE_PART).max(self.margin() + self.limit / BUFFERS_MIN_PART);
         let planned = self.limit - reserve - Self::unmeasured(self.limit).unlisted;
@@ -168,9 +166,8 @@ pub(crate) struct Budget {
     unlisted: Option<Unlisted>,
     /// The limit of the data while the process needs more than [`UNLISTED_MIN`] besides them, and reaches the reserve.
     ceiling: Option<u64>,
-    peers: BTreeMap<NodeId, MemoryReport>,
-    /// The bytes that the peers in reach have free, and those that this node has last told them.
-    free_of_peers: BTreeMap<NodeId, u64>,
+    pub(crate) members: MemberMemory,
+    /// The free bytes that this node has last told its peers.
     pub(crate) reported_free: u64,
 }
 
@@ -219,22 +216,6 @@ impl Budget {
         }
     }
 
-    pub(crate) fn on_reported(&mut self, from: NodeId, report: MemoryReport, free: u64) {
-        if !planted(Mutant::IgnoresSmallestMember) {
-            self.peers.insert(from, report);
-            self.free_of_peers.insert(from, free);
-        }
-    }
-
-    /// Forgets the former members. Of a member that is out of reach only the limit still counts.
-    pub(crate) fn follow_peers(&mut self, members: impl Fn(NodeId) -> bool, in_reach: Votes) {
-        self.peers.retain(|peer, _| members(*peer));
-        self.free_of_peers.retain(|peer, _| in_reach.contains(*peer));
-        for (_, report) in self.peers.iter_mut().filter(|(peer, _)| !in_reach.contains(**peer)) {
-            *report = MemoryReport::unmeasured(report.limit);
-        }
-    }
-
     pub(crate) fn report(&self) -> MemoryReport {
         let ceiling = self.ceiling.unwrap_or(u64::MAX);
         MemoryReport { limit: self.limit, unlisted: self.settled(), ceiling }
@@ -247,7 +228,7 @@ impl Budget {
 
     /// Returns the data that fit the smallest member, or 0 if this node has no limit.
     pub(crate) fn data_max(&self) -> u64 {
-        let of_peers = self.peers.values().map(|peer| peer.data_max());
+        let of_peers = self.members.reports().map(MemoryReport::data_max);
         if self.limit == 0 { 0 } else { of_peers.fold(self.report().data_max(), u64::min) }
     }
 
@@ -258,7 +239,10 @@ impl Budget {
 
     /// Like [`Budget::room`], for the member that has least.
     fn smallest_room(&self) -> u64 {
-        self.peers.values().map(|it| it.room_beside(self.ledger.data)).fold(self.room(), u64::min)
+        self.members
+            .reports()
+            .map(|it| it.room_beside(self.ledger.data))
+            .fold(self.room(), u64::min)
     }
 
     /// Returns the part of the room that the ledger leaves.
@@ -294,7 +278,7 @@ impl Budget {
     /// Returns the memory for large requests, in a cluster with this many members.
     pub(crate) fn input_room(&self, members: usize) -> InputRoom {
         // A peer can't refuse a write that this node admits.
-        let unclaimed = self.free_of_peers.values().copied().fold(self.free(), u64::min);
+        let unclaimed = self.members.free().fold(self.free(), u64::min);
         let requests = self.ledger.requests;
         let available = unclaimed.saturating_sub(cost_of_request(requests) - requests);
         // All members admit requests into the same memory, so each takes only its share beyond the oldest one.
@@ -342,6 +326,7 @@ impl Budget {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::{members::Votes, record::NodeId};
 
     const MIB: u64 = 1 << 20;
 
@@ -390,14 +375,14 @@ mod tests {
     #[test]
     fn the_smallest_member_counts_while_it_is_one() {
         let (mut large, small) = (budget(4096, 100), budget(512, 100));
-        large.on_reported(NodeId(1), small.report(), 7);
+        large.members.on_reported(NodeId(1), small.report(), 7);
         assert_eq!(large.input_room(2).available, 7);
         assert_eq!((large.data_max(), large.smallest_room()), (small.data_max(), small.room()));
-        large.on_reported(NodeId(1), MemoryReport { ceiling: 5, ..small.report() }, 7);
+        large.members.on_reported(NodeId(1), MemoryReport { ceiling: 5, ..small.report() }, 7);
         assert_eq!(large.data_max(), 5);
-        large.follow_peers(|_| true, Votes::default());
+        large.members.follow_peers(|_| true, Votes::default());
         assert_eq!(large.data_max(), small.data_max(), "its limit counts while it is down");
-        large.follow_peers(|_| false, Votes::default());
+        large.members.follow_peers(|_| false, Votes::default());
         assert_eq!(large.data_max(), 3536 * MIB);
     }
 

@@ -17,6 +17,7 @@ pub(crate) mod disk;
 pub(crate) mod eviction;
 mod gauge;
 mod lowest;
+pub(crate) mod members;
 pub(crate) mod memory;
 pub(crate) mod share;
 pub(crate) mod stall;

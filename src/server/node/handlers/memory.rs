@@ -74,7 +74,7 @@ impl Node {
     /// Tells the peers what this node has room for.
     pub(crate) fn report_memory(&mut self) {
         let (budget, peers) = (&mut self.capacity.budget, &mut self.peers);
-        budget.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
+        budget.members.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
         if budget.limit() == 0 {
             return;
         }
@@ -87,7 +87,11 @@ impl Node {
 
     pub(crate) fn on_memory(&mut self, from: NodeId, frame: Frame<'_>) {
         let Frame::Memory { limit, rest: unlisted, ceiling, free } = frame else { return };
-        self.capacity.budget.on_reported(from, MemoryReport { limit, unlisted, ceiling }, free);
+        self.capacity.budget.members.on_reported(
+            from,
+            MemoryReport { limit, unlisted, ceiling },
+            free,
+        );
         self.follow_data_limit();
     }
 
