@@ -5,7 +5,7 @@ use std::{
     fs::{self, File, Permissions},
     io::Write as _,
     os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
 };
 
@@ -147,6 +147,67 @@ fn the_memory_limit_of_cgroup_version_1_is_read() {
     wait_for_start(&node);
     let info = nodes.client(0).info("memory");
     assert!(info.contains("\nmaxmemory:536870912\r"), "{info}");
+}
+
+/// Starts a node whose `/sys/fs/cgroup` is a folder with these files. Returns that folder too.
+fn start_in_group(
+    nodes: &Nodes,
+    files: &[(&str, &str)],
+    setup: &str,
+) -> Option<(Process, PathBuf)> {
+    let group = nodes.data.path().join("group");
+    fs::create_dir(&group).expect("a place for tests");
+    for (name, text) in files {
+        private_file(&group, name, text);
+    }
+    let setup = format!("mount --bind {} /sys/fs/cgroup\n{setup}", group.display());
+    let node = run_in_container(MOUNTS, &setup, &nodes.args(0))?;
+    wait_for_start(&node);
+    nodes.client(0).wait_for("SET a 1", "OK");
+    Some((node, group))
+}
+
+#[test]
+fn a_bad_memory_limit_is_named_and_the_next_one_applies() {
+    let nodes = Nodes::prepare(1, &[]);
+    let files = [("memory.max", "plenty"), ("memory.high", "536870912")];
+    let Some((node, _)) = start_in_group(&nodes, &files, "") else { return };
+    let warning =
+        "ignoring the memory limit in /sys/fs/cgroup/memory.max: \"plenty\" is not a size";
+    wait_until(warning, || node.logged().contains(warning));
+    let info = nodes.client(0).info("memory");
+    assert!(info.contains("\nprocess_limit:536870912\r"), "{info}");
+}
+
+#[test]
+fn other_programs_in_the_container_stop_the_growth_of_the_data_and_the_page_cache_does_not() {
+    let nodes = Nodes::prepare(1, &[]);
+    let Some((_node, group)) = start_in_group(&nodes, &[("memory.max", "536870912")], "") else {
+        return;
+    };
+    let publish = |stat| fs::write(group.join("memory.stat"), stat).expect("it is ours");
+    let mut client = nodes.client(0);
+    assert_eq!(client.ask("SETRANGE large 40000000 x"), "40000001");
+    publish("anon 400000000\nfile 136000000\nshmem 136000000");
+    wait_until("a refusal", || client.ask("SET b 1").contains("Other programs"));
+    assert_eq!(client.ask("GET a"), "1");
+    publish("anon 40000000\nfile 490000000\nshmem 0");
+    client.wait_for("SET b 1", "OK");
+}
+
+#[test]
+fn a_data_directory_in_memory_shares_the_limit_with_the_process() {
+    let nodes = Nodes::prepare(1, &[]);
+    let setup = format!(
+        "mkdir -p {0}; mount -t tmpfs -o size=2g,mode=700 none {0}",
+        nodes.directory(0).display()
+    );
+    let Some((node, _)) = start_in_group(&nodes, &[("memory.max", "268435456")], &setup) else {
+        return;
+    };
+    wait_until("a warning", || node.logged().contains("its files get 160 MiB of the 256 MiB"));
+    let info = nodes.client(0).info("memory");
+    assert!(info.contains(&format!("\nprocess_limit:{}\r", 96 << 20)), "{info}");
 }
 
 #[test]

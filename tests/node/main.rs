@@ -42,6 +42,7 @@ mod messages;
 mod meter;
 mod mover_search;
 mod moving_levels;
+mod neighbours;
 mod old_peers;
 mod pipelines;
 mod planted;

@@ -207,7 +207,7 @@ impl Reactor {
             stopper,
             phase: Phase::Serving,
             measure_at: now.mono,
-            memory: ResidentMemory::start()?,
+            memory: ResidentMemory::start((!options.keeps_nothing).then_some(&options.path))?,
             startup_bytes,
         })
     }
@@ -490,6 +490,7 @@ impl Reactor {
             self.archive_guard.iter().for_each(|guard| guard.measure(&mut measured));
             self.freezes.on_measured(measured.processor_us);
             self.node.handle_measured(now, measured);
+            self.sockets.process_limit = self.node.settings().process_limit;
             self.measure_at = now.mono + MEASURE_EVERY;
             self.watcher.set_members(self.node.members());
             self.update_archive(now);

@@ -128,6 +128,9 @@ frames! {
         /// eviction policy, whether that may evict from the strong databases, and whether the sender reports its true
         /// role. It gets no answer.
         133 Settings { says_redis: bool, has_policy: bool, evicts_strong: bool, true_roles: bool },
+        /// From protocol 22 on: the size at which the data must stop growing, because other programs use the memory of
+        /// the sender's container or machine, or `u64::MAX`. It gets no answer.
+        150 GrowthMax { size: u64 },
         /// CLIENT KILL with SCOPE CLUSTER. `options` are encoded as a [`Stored`](base::proto::Stored).
         96 Kill { id: u64, options: &'a [u8] as Rest },
         /// The sender's load and problems for the status page. It gets no answer.

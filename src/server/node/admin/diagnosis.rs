@@ -353,6 +353,11 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
         "their share of max-process-memory"
     };
     let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
+    if let Some(growth_max) = node.capacity.growth_max(&of_strong(databases, settings))
+        && is_near(counted, growth_max)
+    {
+        return [Some(neighbour_problem(node, counted, growth_max)), None];
+    }
     let full = node.capacity.is_out_of_memory(databases, &of_strong(databases, settings)).then(|| {
         if counted > databases.resident_bytes().0 {
             let text = "tombstones fill max-memory, so writes are refused; they wait for members that are \
@@ -381,6 +386,33 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
         _ => None,
     };
     [full, low.map(|text| (Kind::MemoryLow, text))]
+}
+
+/// Describes data that have reached what other programs leave for them, or will soon.
+fn neighbour_problem(node: &Node, counted: u64, growth_max: u64) -> (Kind, String) {
+    let budget = &node.capacity.budget;
+    let cause = match budget.neighbours.tightest_peer() {
+        Some(peer) => {
+            format!("memory in the container or on the machine of {}", node.members.name(peer))
+        }
+        None => format!(
+            "{} of the {} of this node's container or machine",
+            size(budget.taken()),
+            size(budget.limit())
+        ),
+    };
+    let (kind, effect) = if counted > growth_max {
+        (Kind::MemoryFull, "so writes are refused")
+    } else {
+        (Kind::MemoryLow, "and then writes are refused")
+    };
+    let text = format!(
+        "other programs use {cause}, which leaves {} for the data; they take {}, {effect}, and no key is evicted; stop \
+         those programs, add memory or delete keys, or set a lower max-memory for a cache",
+        size(growth_max),
+        size(counted)
+    );
+    (kind, text)
 }
 
 fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {

@@ -202,12 +202,13 @@ fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
     line(text, format_args!("number_of_cached_scripts:{}", node.clients.accounts.scripts.len()));
     line(text, format_args!("maxmemory_policy:{}", settings.policy));
     line(text, format_args!("mem_counted_for_evict:{counted}"));
-    line(text, format_args!("data_limit:{}", settings.data_limit()));
+    line(text, format_args!("data_limit:{}", node.capacity.limit_in_force(settings)));
     line(text, format_args!("process_limit:{}", settings.process_limit));
     line(text, format_args!("mem_replication_backlog:{}", node.strong.log().entries_size()));
     line(text, format_args!("mem_undo:{}", databases.strong.overhead()));
     if let Some(resident) = node.monitoring.stats.load.resident() {
         line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(counted)));
+        line(text, format_args!("mem_used_by_others:{}", node.capacity.budget.taken()));
     }
     write_overhead(node, text);
     line(text, format_args!("active_defrag_running:0"));

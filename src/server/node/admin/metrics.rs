@@ -218,7 +218,7 @@ fn storage_metrics(node: &Node, out: &mut Metrics) {
         "data_limit_bytes",
         "The limit in force for the data: max-memory, or what the process leaves.",
     )
-    .maybe(Some(node.settings().data_limit()).filter(|limit| *limit > 0));
+    .maybe(Some(node.capacity.limit_in_force(node.settings())).filter(|limit| *limit > 0));
     out.begin("log_sync_duration_seconds", "Syncs of the log.").histogram(&[], &measured.log_syncs);
     out.begin("log_written_bytes_total", "Bytes written to the log.").is(logged);
     out.begin("log_size_bytes", "The log since the last checkpoint.")

@@ -85,7 +85,7 @@ fn own_details(node: &Node, now: Now) -> Details {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         started_ms: stats.started_ms,
         data_bytes: capacity::counted(node.databases()),
-        limit_bytes: Some(node.settings().data_limit()).filter(|limit| *limit > 0),
+        limit_bytes: Some(node.capacity.limit_in_force(node.settings())).filter(|limit| *limit > 0),
         resident_bytes: stats.load.resident(),
         lags: lags.filter(|(_, lag)| *lag != ReportedLag::default()).collect(),
     }

@@ -98,7 +98,7 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
         },
         memory: page::Memory {
             data_bytes: capacity::counted(databases),
-            limit_bytes: Some(settings.data_limit()).filter(|limit| *limit > 0),
+            limit_bytes: Some(node.capacity.limit_in_force(settings)).filter(|limit| *limit > 0),
             resident_bytes: load.resident(),
         },
         disk: page::Disk { free_bytes: free, total_bytes: total },

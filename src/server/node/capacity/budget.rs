@@ -10,7 +10,7 @@ use base::{
 };
 use strong::Allowance;
 
-use super::members::MemberMemory;
+use super::{members::MemberMemory, neighbours::Neighbours};
 
 /// What the process is assumed to need besides its ledger, unless it is measured to need more. Under a limit of less
 /// than four times as much, a quarter of the limit is assumed.
@@ -162,6 +162,7 @@ pub(crate) struct Budget {
     /// The limit of the process, or 0 for none.
     limit: u64,
     pub(crate) ledger: Ledger,
+    pub(crate) neighbours: Neighbours,
     /// `None` if the driver measures nothing.
     unlisted: Option<Unlisted>,
     /// The limit of the data while the process needs more than [`UNLISTED_MIN`] besides them, and reaches the reserve.
@@ -185,9 +186,10 @@ impl Budget {
         self.limit
     }
 
-    pub(crate) const fn set_limit(&mut self, limit: u64) {
+    pub(crate) fn set_limit(&mut self, limit: u64) {
         if limit != self.limit {
             (self.limit, self.ceiling) = (limit, None);
+            self.follow_neighbours();
         }
     }
 
@@ -214,6 +216,25 @@ impl Budget {
         } else {
             self.ceiling.get_or_insert(counted);
         }
+        self.follow_neighbours();
+    }
+
+    /// Handles the bytes that other programs leave for the process.
+    pub(crate) fn on_left(&mut self, left: u64) {
+        self.neighbours.left = left;
+        self.follow_neighbours();
+    }
+
+    /// Returns the part of the limit that other programs use. The margin covers up to half of its own size.
+    pub(crate) fn taken(&self) -> u64 {
+        let taken = self.limit.saturating_sub(self.neighbours.left);
+        if taken > self.report().margin() / 2 { taken } else { 0 }
+    }
+
+    fn follow_neighbours(&mut self) {
+        let (taken, waste) = (self.taken(), self.settled() - self.unlisted_min());
+        let left = (self.limit - taken).saturating_sub(waste);
+        self.neighbours.set_own((taken > 0).then(|| MemoryReport::unmeasured(left).data_max()));
     }
 
     pub(crate) fn report(&self) -> MemoryReport {
@@ -234,7 +255,10 @@ impl Budget {
 
     /// Returns the bytes that this node has for everything but the data.
     fn room(&self) -> u64 {
-        self.report().room_beside(self.ledger.data)
+        let limit = self.limit - self.taken();
+        let waste = self.settled() - self.unlisted_min();
+        let left = MemoryReport::unmeasured(limit);
+        left.room_beside(self.ledger.data + waste).max(self.limit / ROOM_MIN_PART)
     }
 
     /// Like [`Budget::room`], for the member that has least.

@@ -19,6 +19,7 @@ mod gauge;
 mod lowest;
 pub(crate) mod members;
 pub(crate) mod memory;
+mod neighbours;
 pub(crate) mod share;
 pub(crate) mod stall;
 mod timeline;
@@ -42,6 +43,8 @@ use usage::{Usage, UsageView};
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 const NO_PROCESS_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'. The data \
     fill their share of max-process-memory, at this node or another member";
+const NO_SYSTEM_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'. Other \
+    programs use the memory of this node's container or machine, or that of another member: see STATUS";
 const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory'. Keys are \
     evicted only from the databases in max-memory-databases (default 1,2), and others hold data: add them there, \
     as in CONFIG SET maxmemory-databases 0,1,2, which is the default with --like-redis";
@@ -185,6 +188,11 @@ impl Capacity {
             headroom.memory_left = (limit + lag) as i64 - charged(databases, limit) as i64;
             headroom.evicts = has_candidates && shortage.is_none();
         }
+        if let Some(size) = self.growth_max(settings) {
+            headroom.memory_left =
+                headroom.memory_left.min(size as i64 - counted(databases) as i64);
+            headroom.evicts = false;
+        }
         headroom
     }
 
@@ -214,6 +222,9 @@ impl Capacity {
         let (size, limit) = (size as u64, settings.data_limit());
         if size <= settings.data_excess() || limit == 0 {
             return None;
+        }
+        if let Some(growth_max) = self.growth_max(settings) {
+            return (counted(databases) + size > growth_max).then_some(EXCEEDS_MEMORY);
         }
         let kept =
             if eviction::has_candidates(databases, settings) { 0 } else { counted(databases) };
@@ -253,6 +264,9 @@ impl Capacity {
         databases: Databases<'_>,
         settings: &Settings,
     ) -> Option<&'static str> {
+        if self.exceeds_growth_max(databases, settings) {
+            return Some(NO_SYSTEM_MEMORY);
+        }
         self.is_out_of_memory(databases, settings).then(|| {
             if has_too_many_tombstones(databases, settings) {
                 TOO_MANY_TOMBSTONES
@@ -264,6 +278,22 @@ impl Capacity {
                 NO_MEMORY
             }
         })
+    }
+
+    /// Returns the size at which the data stop growing because of other programs, if that is below their limit.
+    #[inline]
+    pub(crate) fn growth_max(&self, settings: &Settings) -> Option<u64> {
+        self.budget.neighbours.growth_max().filter(|size| *size < settings.data_limit())
+    }
+
+    /// Returns the size at which the data are full, for reports, or 0 if there is no limit.
+    pub(crate) fn limit_in_force(&self, settings: &Settings) -> u64 {
+        self.growth_max(settings).unwrap_or_else(|| settings.data_limit())
+    }
+
+    #[inline]
+    fn exceeds_growth_max(&self, databases: Databases<'_>, settings: &Settings) -> bool {
+        self.growth_max(settings).is_some_and(|size| counted(databases) > size)
     }
 
     pub(crate) fn is_out_of_memory(&self, databases: Databases<'_>, settings: &Settings) -> bool {

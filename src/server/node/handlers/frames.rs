@@ -335,7 +335,7 @@ impl Node {
             Frame::Bulletin { bulletin } => self.on_bulletin(now, from, bulletin)?,
             Frame::Settings { .. } => self.peers.on_settings(from, frame),
             Frame::DiskSpace { usable } => self.on_disk_space(from, usable),
-            Frame::Memory { .. } => self.on_memory(from, frame),
+            Frame::Memory { .. } | Frame::GrowthMax { .. } => self.on_memory(from, frame),
             Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
             Frame::AskWeakerKeys { id } => on_ask_weaker_keys(self, link, id),

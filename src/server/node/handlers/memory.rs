@@ -19,6 +19,8 @@ use base::{
 
 /// How often the shares are computed again while something waits for memory.
 const RETRY: Millis = Millis(10);
+/// The first protocol with [`Frame::GrowthMax`].
+const HAS_GROWTH_MAX: u16 = 22;
 
 /// The methods that drivers and simulations call.
 impl Node {
@@ -31,6 +33,12 @@ impl Node {
             self.capacity.budget.on_resident(now.mono, resident_bytes, counted);
             self.capacity.watch.is_on = true;
         }
+    }
+
+    /// Reports the bytes that other programs leave for the process, or `u64::MAX`. That takes effect with the next
+    /// [`Node::handle_resident`].
+    pub fn handle_memory_left(&mut self, bytes: u64) {
+        self.capacity.budget.on_left(bytes);
     }
 
     /// Whether something waits for memory, so that the driver should return free memory to the system without delay.
@@ -75,6 +83,7 @@ impl Node {
     pub(crate) fn report_memory(&mut self) {
         let (budget, peers) = (&mut self.capacity.budget, &mut self.peers);
         budget.members.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
+        budget.neighbours.follow_peers(peers.in_reach());
         if budget.limit() == 0 {
             return;
         }
@@ -82,10 +91,18 @@ impl Node {
         budget.reported_free = free;
         for peer in peers.iter_mut() {
             peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
+            let shared = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
+            if shared >= Some(HAS_GROWTH_MAX) {
+                peer.ask(&Frame::GrowthMax { size: budget.neighbours.report() });
+            }
         }
     }
 
     pub(crate) fn on_memory(&mut self, from: NodeId, frame: Frame<'_>) {
+        if let Frame::GrowthMax { size } = frame {
+            self.capacity.budget.neighbours.on_reported(from, size);
+            return self.follow_data_limit();
+        }
         let Frame::Memory { limit, rest: unlisted, ceiling, free } = frame else { return };
         self.capacity.budget.members.on_reported(
             from,
@@ -98,7 +115,8 @@ impl Node {
     fn follow_data_limit(&mut self) {
         let data_max = self.capacity.budget.data_max();
         self.setup.settings.process_data_max = data_max;
-        self.capacity.is_near_limit = counted(self.databases()) > data_max / 4 * 3 && data_max > 0;
+        let lowest = data_max.min(self.capacity.budget.neighbours.growth_max().unwrap_or(u64::MAX));
+        self.capacity.is_near_limit = counted(self.databases()) > lowest / 4 * 3 && lowest > 0;
     }
 }
 

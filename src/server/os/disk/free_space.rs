@@ -158,6 +158,10 @@ impl FreeSpace {
 
 /// Returns the free bytes and the size of the disk that holds `path`, if the system reports them.
 pub(super) fn free_and_total(path: &Path) -> Option<(u64, u64)> {
+    super::in_memory::within_limit(path, of_file_system(path))
+}
+
+pub(super) fn of_file_system(path: &Path) -> Option<(u64, u64)> {
     let found = rustix::fs::statvfs(path).ok().filter(|found| found.f_blocks > 0)?;
     Some((found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize))
 }

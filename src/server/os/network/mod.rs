@@ -10,6 +10,7 @@ pub(crate) mod own_address;
 mod resolver;
 mod routes;
 pub(crate) mod seeds;
+mod send_queue;
 mod socket;
 pub(crate) mod sockets;
 pub(crate) mod unix_socket;

@@ -6,9 +6,12 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::sync::Arc;
+use std::time::Duration;
 
 use mio::{Interest, Registry, Token, event::Event, net::TcpStream};
+use socket2::SockRef;
 
+use super::send_queue::SendQueue;
 use crate::{
     system::{READS, may_have_urgent_data},
     tls::Link,
@@ -24,6 +27,7 @@ pub(super) const BOTH: Interest = READS.add(Interest::WRITABLE);
 pub(super) struct Socket {
     /// A TCP connection, or a connection to the Unix socket, which has no addresses and none of TCP's options.
     pub(super) stream: TcpStream,
+    pub(super) queue: SendQueue,
     pub(super) state: State,
     pub(super) layer: Layer,
     pub(super) keepalive: Keepalive,
@@ -88,6 +92,7 @@ impl Socket {
         let layer = if matches!(state, State::Open) { Layer::Unknown } else { Layer::Plain };
         Self {
             stream,
+            queue: SendQueue::new(matches!(state, State::Dialing(_))),
             state,
             layer,
             keepalive: Keepalive::None,
@@ -174,7 +179,7 @@ impl Socket {
         token: Token,
     ) -> (usize, io::Result<()>) {
         if let Layer::Tls(link) = &mut self.layer {
-            let taken = match link.send(bytes, &mut self.stream) {
+            let taken = match link.send(bytes, &mut self.queue.writer(&mut self.stream)) {
                 Ok(taken) => taken,
                 Err(error) => return (0, Err(error)),
             };
@@ -183,7 +188,7 @@ impl Socket {
         }
         let mut taken = 0;
         while taken < bytes.len() {
-            match retry(|| self.stream.write(&bytes[taken..])) {
+            match retry(|| self.queue.writer(&mut self.stream).write(&bytes[taken..])) {
                 Ok(0) => return (taken, Err(io::ErrorKind::WriteZero.into())),
                 Ok(count) => taken += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
@@ -214,7 +219,9 @@ impl Socket {
     pub(super) fn flush(&mut self) -> bool {
         match &mut self.layer {
             Layer::Plain | Layer::Unknown => true,
-            Layer::Tls(link) => matches!(link.flush(&mut self.stream), Ok(true)),
+            Layer::Tls(link) => {
+                matches!(link.flush(&mut self.queue.writer(&mut self.stream)), Ok(true))
+            }
         }
     }
 
@@ -223,6 +230,15 @@ impl Socket {
         if let Layer::Tls(link) = &mut self.layer {
             link.end();
             self.flush();
+        }
+    }
+
+    /// Makes the close a reset if memory is scarce and the other side has stopped reading. It can't get all replies in
+    /// any case.
+    pub(super) fn maybe_drop_unsent(&self) {
+        if self.short && self.queue.is_scarce() {
+            // If this fails, the kernel frees the bytes after its own timeout.
+            let _ = SockRef::from(&self.stream).set_linger(Some(Duration::ZERO));
         }
     }
 

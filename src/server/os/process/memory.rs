@@ -74,8 +74,8 @@ pub(crate) fn allow_huge_pages() {
 /// Returns the machine's memory and the memory that this process may use, in bytes. The second is lower if a container
 /// limits it.
 pub(crate) fn limits() -> (Option<u64>, Option<u64>) {
-    let machine = system::machine_memory();
-    (machine, system::container_memory().into_iter().chain(machine).min())
+    let limits = super::limits::SystemLimits::read();
+    (limits.machine, limits.allowed())
 }
 
 #[cfg(test)]

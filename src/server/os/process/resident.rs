@@ -1,8 +1,18 @@
-//! Keeps the node informed of the resident memory of its process, and of the limit that the system sets.
+//! Keeps the node informed of the resident memory of its process, of the limit that the system sets, and of what
+//! other programs leave of that limit.
 
-use std::io;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
-use super::memory::{self, Purger};
+use tracing::warn;
+
+use super::{
+    limits::{Own, SystemLimits, files_max},
+    memory::{self, Purger},
+};
+use crate::disk::in_memory;
 use base::time::{Instant, Millis, Now};
 use node::Node;
 
@@ -17,34 +27,60 @@ const LIMITS_EVERY: Millis = Millis(5000);
 /// divided by this, or by the limit divided by [`GROWTH_MIN_PART`] if that is more.
 const GROWTH_PART: u64 = 8;
 const GROWTH_MIN_PART: u64 = 256;
+/// The group or the machine is measured again when a program that takes this many bytes in a millisecond could have
+/// used up what is left, but within the following bounds.
+const FASTEST_GROWTH: u64 = 2 << 20;
+const OTHERS_EVERY_MIN: u64 = 20;
+const OTHERS_EVERY_MAX: u64 = 1000;
 
 pub(crate) struct ResidentMemory {
     purger: Purger,
     measure_at: Instant,
     /// The lowest measurement since the loop has last returned free memory.
     lowest: u64,
-    /// See [`memory::limits`].
-    limits: (Option<u64>, Option<u64>),
+    limits: SystemLimits,
     limits_at: Instant,
+    /// The data directory, and the part of the limit that is set aside for it because it is in memory.
+    directory: Option<PathBuf>,
+    files: u64,
+    others_at: Instant,
+    /// The resident bytes, and those charged for the sockets of the process, when the others were last measured.
+    resident: u64,
+    sockets: u64,
 }
 
 impl ResidentMemory {
-    pub(crate) fn start() -> io::Result<Self> {
+    pub(crate) fn start(directory: Option<&Path>) -> io::Result<Self> {
+        directory.into_iter().for_each(in_memory::announce);
         Ok(Self {
             purger: Purger::start()?,
             measure_at: Instant::ZERO,
             lowest: 0,
-            limits: (None, None),
+            limits: SystemLimits::default(),
             limits_at: Instant::ZERO,
+            directory: directory.map(Path::to_owned),
+            files: 0,
+            others_at: Instant::ZERO,
+            resident: 0,
+            sockets: 0,
         })
     }
 
-    /// See [`memory::limits`].
+    /// Returns the machine's memory and the memory that this process may use, in bytes. The second is lower if a
+    /// container limits it, or if the data directory is in memory.
     pub(crate) fn limits(&mut self, now: Instant) -> (Option<u64>, Option<u64>) {
         if self.limits_at <= now {
-            (self.limits, self.limits_at) = (memory::limits(), now + LIMITS_EVERY);
+            let limits = SystemLimits::read();
+            for text in limits.ignored.iter().filter(|text| !self.limits.ignored.contains(text)) {
+                warn!(
+                    "ignoring the memory limit in {text}; the next limit applies, or set max-process-memory"
+                );
+            }
+            let size = self.directory.as_deref().map_or(0, in_memory::size);
+            self.files = size.min(limits.allowed().map_or(0, files_max));
+            (self.limits, self.limits_at, self.others_at) = (limits, now + LIMITS_EVERY, now);
         }
-        self.limits
+        (self.limits.machine, self.limits.allowed().map(|allowed| allowed - self.files))
     }
 
     #[inline]
@@ -69,6 +105,23 @@ impl ResidentMemory {
         if limit > 0 && resident > limit - limit / NEAR_LIMIT_PART {
             self.measure_at = now.mono + MEASURE_NEAR_LIMIT_EVERY;
         }
-        node.handle_resident(now, resident);
+        if self.others_at <= now.mono {
+            self.report_others(node, now.mono, resident);
+        }
+        node.handle_resident(now, resident + self.sockets);
+    }
+
+    fn report_others(&mut self, node: &mut Node, now: Instant, resident: u64) {
+        let measured = self.limits.measure();
+        // The kernel's figure may still include what the process has just returned.
+        let higher = resident.max(std::mem::replace(&mut self.resident, resident));
+        let has_setting = node.settings().process_max > 0;
+        let own = Own { resident: higher, files: self.files, has_setting };
+        let share = self.limits.share(&measured, own);
+        let left = share.map_or(u64::MAX, |share| share.left);
+        self.sockets = share.map_or(0, |share| share.sockets);
+        let pause = left.saturating_sub(resident + self.sockets) / FASTEST_GROWTH;
+        self.others_at = now + Millis(pause.clamp(OTHERS_EVERY_MIN, OTHERS_EVERY_MAX));
+        node.handle_memory_left(left);
     }
 }

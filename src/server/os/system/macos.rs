@@ -3,9 +3,14 @@
 //! macOS has no `/proc`, and its other sources for the same facts need unsafe code. So those facts are unknown here,
 //! as they are on a Linux without `/proc`.
 
-use std::{ffi::OsStr, fs::File, io, path::Path};
+use std::{
+    ffi::OsStr,
+    fs::File,
+    io::{self, Write as _},
+    path::Path,
+};
 
-use mio::{Interest, event::Event};
+use mio::{Interest, event::Event, net::TcpStream};
 use nix::{
     sys::{
         resource::{UsageWho, getrusage},
@@ -14,7 +19,7 @@ use nix::{
     time::ClockId,
 };
 
-use super::activity::Activity;
+use super::{activity::Activity, memory::Used};
 
 /// Unlike that of Linux, this clock counts the time during which the machine sleeps.
 pub(crate) const CLOCK_WITH_SUSPEND: ClockId = ClockId::CLOCK_MONOTONIC;
@@ -30,6 +35,20 @@ impl WatchedThread {
     }
 
     pub(crate) const fn activity(&self) -> Option<Activity> {
+        match *self {}
+    }
+}
+
+/// There are no control groups, so this type has no values.
+#[derive(Debug)]
+pub(crate) enum Group {}
+
+impl Group {
+    pub(crate) const fn limit(&self) -> u64 {
+        match *self {}
+    }
+
+    pub(crate) const fn used(&self) -> Option<Used> {
         match *self {}
     }
 }
@@ -66,12 +85,28 @@ pub(crate) const fn resident_bytes() -> (Option<u64>, Option<u64>) {
     (None, None)
 }
 
-pub(crate) const fn machine_memory() -> Option<u64> {
+pub(crate) const fn machine_memory(_ignored: &mut Vec<String>) -> Option<u64> {
     None
 }
 
-pub(crate) const fn container_memory() -> Option<u64> {
+pub(crate) const fn machine_used() -> Option<Used> {
     None
+}
+
+pub(crate) const fn limited_groups(_ignored: &mut Vec<String>) -> Vec<Group> {
+    Vec::new()
+}
+
+pub(crate) const fn is_in_memory(_: &Path) -> bool {
+    false
+}
+
+pub(crate) fn limit_unsent(_: &TcpStream, _bytes: u32) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+pub(crate) fn write_and_end_segment(mut stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+    stream.write(bytes)
 }
 
 pub(crate) const fn boot_id() -> Option<String> {

@@ -9,6 +9,7 @@ mod activity;
 mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
+mod memory;
 
 #[cfg(target_os = "linux")]
 use linux as native;
@@ -18,11 +19,13 @@ use macos as native;
 compile_error!("quorate runs only on Linux and macOS");
 
 pub(crate) use activity::Activity;
+pub(crate) use memory::Used;
 #[cfg(target_arch = "x86_64")]
 pub(crate) use native::has_steady_counter;
 pub(crate) use native::{
-    CLOCK_WITH_SUSPEND, READS, SOCKET_PATH_SIZE_MAX, WatchedThread, boot_id, container_memory,
-    drop_cached_pages, ignores_signal, machine_memory, may_have_urgent_data, processor_us,
-    resident_bytes, set_huge_pages, shared_memory, sync_file_system,
+    CLOCK_WITH_SUSPEND, Group, READS, SOCKET_PATH_SIZE_MAX, WatchedThread, boot_id,
+    drop_cached_pages, ignores_signal, is_in_memory, limit_unsent, limited_groups, machine_memory,
+    machine_used, may_have_urgent_data, processor_us, resident_bytes, set_huge_pages,
+    shared_memory, sync_file_system, write_and_end_segment,
 };
 pub use native::{create_unnamed, link_unnamed, mount_namespace, set_process_name};

@@ -27,6 +27,7 @@ use super::{
     lingering::LingeringCloses,
     listener::Accepted,
     routes::Routes,
+    send_queue::QueueLimit,
     socket::{BOTH, Keepalive, Layer, ReadOutcome, Socket, State},
     warnings::WarningLimiter,
 };
@@ -73,6 +74,10 @@ pub(crate) struct Sockets {
     pub(crate) http_port: Option<u16>,
     /// See [`crate::AccessOptions::ignores_certificate_names`].
     pub(crate) ignores_certificate_names: bool,
+    /// The bytes that the process may use, or 0 if it has no limit.
+    pub(crate) process_limit: u64,
+    /// What the kernel may hold for each socket in this turn.
+    queue_limit: QueueLimit,
     /// When this turn began.
     now: Instant,
     scratch: Box<[u8]>,
@@ -132,6 +137,8 @@ impl Sockets {
             warnings: WarningLimiter::default(),
             http_port: None,
             ignores_certificate_names: false,
+            process_limit: 0,
+            queue_limit: QueueLimit::NONE,
             now: Instant::ZERO,
             scratch: vec![0; SCRATCH_SIZE].into_boxed_slice(),
             read_size: SCRATCH_SIZE,
@@ -329,6 +336,7 @@ impl Sockets {
     /// Starts a turn: dials members whose addresses were resolved, and discards input on lingering links.
     pub(crate) fn begin_turn(&mut self, now: Instant) {
         self.now = now;
+        self.queue_limit = QueueLimit::new(self.process_limit, self.slab.len());
         while let Some(peer) = self.routes.poll(now) {
             self.dial_on(peer);
         }
@@ -507,6 +515,7 @@ impl Transport for Sockets {
         if socket.state != State::Open {
             return 0;
         }
+        socket.queue.set_limit(self.queue_limit);
         let (taken, outcome) = socket.send(bytes, &self.registry, Token(key(link)));
         if let Err(error) = outcome {
             debug!("link {} failed: {error}", link.0);
@@ -524,7 +533,12 @@ impl Transport for Sockets {
             return if size <= JOINED_SIZE_MAX { self.send(link, &parts.concat()) } else { 0 };
         }
         // The error is ignored here, because `send` will fail too and handles it.
-        let taken = socket.stream.write_vectored(&parts.map(IoSlice::new)).unwrap_or(0);
+        socket.queue.set_limit(self.queue_limit);
+        let taken = socket
+            .queue
+            .writer(&mut socket.stream)
+            .write_vectored(&parts.map(IoSlice::new))
+            .unwrap_or(0);
         if taken == size {
             // An empty send stops waiting for WRITABLE, without a write.
             self.send(link, &[]);
@@ -542,6 +556,7 @@ impl Transport for Sockets {
             }
             State::Open => {
                 socket.send_close_notify();
+                socket.maybe_drop_unsent();
                 socket.discard_unread(&mut self.scratch);
             }
             State::LingeringClose => unreachable!("the node has closed it"),

@@ -8,9 +8,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{Advice, AtFlags, CWD, OFlags, fadvise, linkat, open, syncfs};
+use rustix::fs::{Advice, AtFlags, CWD, OFlags, fadvise, linkat, open, statfs, syncfs};
 
 const SHARED_MEMORY: &str = "/dev/shm";
+/// The types of tmpfs and ramfs in statfs(2).
+const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Creates a file for writing that has no name, and so leaves nothing behind if the process is killed. Returns `None`
 /// if the system can't do that in `folder`.
@@ -45,6 +47,11 @@ pub(crate) fn shared_memory() -> Option<&'static Path> {
         words.next() == Some(SHARED_MEMORY) && words.next() == Some("tmpfs")
     };
     mounts.lines().any(in_memory).then(|| Path::new(SHARED_MEMORY))
+}
+
+/// Whether the files in `path` exist only in memory.
+pub(crate) fn is_in_memory(path: &Path) -> bool {
+    statfs(path).is_ok_and(|found| IN_MEMORY.contains(&(found.f_type as u32)))
 }
 
 fn proc_path(file: &File) -> PathBuf {

@@ -3,6 +3,7 @@
 mod cgroup;
 mod files;
 mod procfs;
+mod sockets;
 
 use std::{
     env,
@@ -19,12 +20,14 @@ use rustix::thread::{
 };
 use tracing::debug;
 
-pub(crate) use cgroup::container_memory;
+pub(crate) use cgroup::{Group, limited_groups};
 pub use files::{create_unnamed, link_unnamed};
-pub(crate) use files::{drop_cached_pages, shared_memory, sync_file_system};
+pub(crate) use files::{drop_cached_pages, is_in_memory, shared_memory, sync_file_system};
 pub(crate) use procfs::{
-    WatchedThread, boot_id, ignores_signal, machine_memory, processor_us, resident_bytes,
+    WatchedThread, boot_id, ignores_signal, machine_memory, machine_used, processor_us,
+    resident_bytes,
 };
+pub(crate) use sockets::{limit_unsent, write_and_end_segment};
 
 /// A monotonic clock that keeps running while the machine is suspended, as read leases require.
 pub(crate) const CLOCK_WITH_SUSPEND: ClockId = ClockId::CLOCK_BOOTTIME;

@@ -5,8 +5,12 @@ use std::{
     os::unix::fs::FileExt as _,
 };
 
-use crate::system::activity::Activity;
+use crate::system::{
+    activity::Activity,
+    memory::{LIMIT_MIN, Used},
+};
 
+const MEMINFO: &str = "/proc/meminfo";
 /// Enough for the fields of a thread's `stat` file that are read here, which are among the first fifteen.
 const STAT_SIZE_MAX: usize = 512;
 /// The length of a clock tick in a `stat` file.
@@ -43,9 +47,23 @@ pub(crate) fn resident_bytes() -> (Option<u64>, Option<u64>) {
     (parse_kib_field(&text, "VmRSS:"), parse_kib_field(&text, "VmHWM:"))
 }
 
-/// Returns the machine's memory in bytes.
-pub(crate) fn machine_memory() -> Option<u64> {
-    parse_kib_field(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")
+/// Returns the machine's memory in bytes, or describes in `ignored` why it can't.
+pub(crate) fn machine_memory(ignored: &mut Vec<String>) -> Option<u64> {
+    let text = fs::read_to_string(MEMINFO).map_err(|error| error.to_string());
+    let total = text.and_then(|text| match parse_kib_field(&text, "MemTotal:") {
+        Some(total @ LIMIT_MIN..) => Ok(total),
+        Some(total) => Err(format!("no node can run in {total} bytes")),
+        None => Err("it has no size for MemTotal".to_owned()),
+    });
+    total.map_err(|why| ignored.push(format!("{MEMINFO}: {why}"))).ok()
+}
+
+/// Returns the part of the machine's memory that is not available to a new program.
+pub(crate) fn machine_used() -> Option<Used> {
+    let text = fs::read_to_string(MEMINFO).ok()?;
+    let of = |name| parse_kib_field(&text, name);
+    let total = of("MemTotal:")?.saturating_sub(of("MemAvailable:")?);
+    Some(Used { total, shared: of("Shmem:").unwrap_or(0).min(total), sockets: 0 })
 }
 
 /// Returns a text that differs for each boot of the machine.
@@ -81,7 +99,7 @@ impl Stat {
 fn parse_kib_field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(kib * 1024)
+    kib.checked_mul(1024)
 }
 
 /// Whether `signal` is in the `SigIgn` mask of `status`: a hexadecimal number whose lowest bit is signal 1.

@@ -1,0 +1,137 @@
+//! The limits that the system sets on memory, and what other programs leave of them (`docs/internals/memory.md`).
+
+use crate::system::{self, Group, Used};
+
+/// If the data directory is in memory, the process keeps at least the limit divided by this, and [`PROCESS_EXTRA`], or
+/// half of the limit if that is less. The rest holds two checkpoints and the log.
+const PROCESS_PART: u64 = 4;
+const PROCESS_EXTRA: u64 = 32 << 20;
+/// The sockets of a group are taken for those of this process while others use less than the limit divided by this.
+const ALONE_PART: u64 = 16;
+
+#[derive(Debug, Default)]
+pub(crate) struct SystemLimits {
+    pub(crate) machine: Option<u64>,
+    /// The control groups whose limits are below the machine's memory, with the lowest last.
+    groups: Vec<Group>,
+    /// Describes each limit that can't be read or is absurd, and is therefore ignored.
+    pub(super) ignored: Vec<String>,
+}
+
+/// What a machine or a group has for this process, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Share {
+    /// What the process may use beside the other programs.
+    pub(super) left: u64,
+    /// What is charged for the sockets of the process.
+    pub(super) sockets: u64,
+}
+
+/// What is known of this process, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Own {
+    pub(super) resident: u64,
+    /// The part of the limit that is set aside for a data directory in memory.
+    pub(super) files: u64,
+    /// Whether `max-process-memory` is set.
+    pub(super) has_setting: bool,
+}
+
+impl SystemLimits {
+    pub(crate) fn read() -> Self {
+        let mut ignored = Vec::new();
+        let machine = system::machine_memory(&mut ignored);
+        let mut groups = system::limited_groups(&mut ignored);
+        groups.retain(|group| machine.is_none_or(|machine| group.limit() < machine));
+        groups.sort_by_key(|group| std::cmp::Reverse(group.limit()));
+        Self { machine, groups, ignored }
+    }
+
+    /// Returns the lowest limit.
+    pub(crate) fn allowed(&self) -> Option<u64> {
+        self.groups.last().map(Group::limit).or(self.machine)
+    }
+
+    /// Measures the groups, or the machine if there are none. Returns each limit with its use, the lowest last.
+    pub(crate) fn measure(&self) -> Vec<(u64, Used)> {
+        if self.groups.is_empty() {
+            return Vec::from_iter(self.machine.zip(system::machine_used()));
+        }
+        self.groups.iter().filter_map(|group| Some((group.limit(), group.used()?))).collect()
+    }
+
+    /// Returns the smallest share that the results of [`SystemLimits::measure`] leave, if any counts.
+    pub(super) fn share(&self, measured: &[(u64, Used)], own: Own) -> Option<Share> {
+        let share = if self.groups.is_empty() { share_of_machine } else { share_of_group };
+        let shares = measured.iter().filter_map(|(limit, used)| share(*limit, *used, own));
+        shares.min_by_key(|share| share.left)
+    }
+}
+
+/// Returns the most of `limit` that a data directory in memory may take.
+pub(crate) fn files_max(limit: u64) -> u64 {
+    limit - (limit / PROCESS_PART + PROCESS_EXTRA).min(limit / 2)
+}
+
+fn share_of_group(limit: u64, used: Used, own: Own) -> Option<Share> {
+    let known = own.resident + used.shared.min(own.files) + used.sockets;
+    let others = used.total.saturating_sub(known);
+    let sockets = if others < limit / ALONE_PART { used.sockets } else { 0 };
+    let taken = others.saturating_add(used.sockets - sockets).saturating_add(own.files);
+    Some(Share { left: limit.saturating_sub(taken), sockets })
+}
+
+/// A machine may swap, and may have caches that it does not report as available. So its figure counts only up to half
+/// of the limit, and the setting overrides it.
+fn share_of_machine(total: u64, used: Used, own: Own) -> Option<Share> {
+    let share = share_of_group(total, used, own).filter(|_| !own.has_setting)?;
+    Some(Share { left: share.left.max(total.saturating_sub(own.files) / 2), ..share })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN: Own = Own { resident: 300, files: 0, has_setting: false };
+
+    fn used(total: u64, shared: u64, sockets: u64) -> Used {
+        Used { total, shared, sockets }
+    }
+
+    #[test]
+    fn a_group_leaves_what_others_do_not_use_whatever_the_setting() {
+        let left = |total, own| share_of_group(1000, used(total, 0, 0), own).map(|it| it.left);
+        assert_eq!(
+            [290, 400, 1200, 9000].map(|total| left(total, OWN)),
+            [1000, 900, 100, 0].map(Some)
+        );
+        assert_eq!(left(400, Own { has_setting: true, ..OWN }), Some(900));
+    }
+
+    #[test]
+    fn a_machine_leaves_at_least_half_and_all_with_the_setting() {
+        let left = |total, own| share_of_machine(1000, used(total, 0, 0), own).map(|it| it.left);
+        assert_eq!([300, 550, 990].map(|total| left(total, OWN)), [1000, 750, 500].map(Some));
+        assert_eq!(left(990, Own { has_setting: true, ..OWN }), None);
+    }
+
+    #[test]
+    fn sockets_are_those_of_the_process_unless_it_has_neighbours() {
+        let share = |total| share_of_group(1000, used(total, 0, 200), OWN);
+        assert_eq!(share(510), Some(Share { left: 990, sockets: 200 }));
+        assert_eq!(share(700), Some(Share { left: 600, sockets: 0 }));
+    }
+
+    #[test]
+    fn files_in_memory_count_only_beyond_what_is_set_aside_for_them() {
+        let left = |shared, files| {
+            share_of_group(1000, used(300 + shared, shared, 0), Own { files, ..OWN })
+                .map(|it| it.left)
+        };
+        assert_eq!(
+            [left(0, 400), left(400, 400), left(450, 400), left(450, 0)],
+            [600, 600, 550, 550].map(Some)
+        );
+        assert_eq!([64, 256, 4096].map(|mib| files_max(mib << 20) >> 20), [32, 160, 3040]);
+    }
+}
