@@ -205,9 +205,9 @@ fn a_data_directory_in_memory_shares_the_limit_with_the_process() {
     let Some((node, _)) = start_in_group(&nodes, &[("memory.max", "268435456")], &setup) else {
         return;
     };
-    wait_until("a warning", || node.logged().contains("its files get 160 MiB of the 256 MiB"));
+    wait_until("a warning", || node.logged().contains("its files get 170 MiB of the 256 MiB"));
     let info = nodes.client(0).info("memory");
-    assert!(info.contains(&format!("\nprocess_limit:{}\r", 96 << 20)), "{info}");
+    assert!(info.contains(&format!("\nprocess_limit:{}\r", (256 << 20) / 3)), "{info}");
 }
 
 #[test]

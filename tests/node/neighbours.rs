@@ -14,6 +14,7 @@ fn caches() -> Stage {
     (0..3).for_each(|node| leave(&mut stage, node, u64::MAX));
     stage.run(200);
     (0..3).for_each(|node| assert_eq!(stage.ask(node, CACHE), "+OK"));
+    assert_eq!(stage.ask(0, "FLUSHDB"), "+OK");
     stage
 }
 
@@ -92,7 +93,10 @@ fn a_cache_goes_on_evicting_beside_a_small_neighbour_or_with_a_lower_max_memory(
             assert_eq!(stage.ask(node, &format!("CONFIG SET maxmemory {max_memory}")), "+OK");
             leave(stage, node, left);
         }
-        assert!((0..200).all(|key| add(stage, 1, key)));
+        for key in 0..200 {
+            let reply = in_full(stage, 1, &format!("SETRANGE {key} {} x", VALUE_SIZE - 1));
+            assert!(reply.starts_with(":20000"), "{left} {key} {reply}");
+        }
     }
 }
 

@@ -402,13 +402,13 @@ fn neighbour_problem(node: &Node, counted: u64, growth_max: u64) -> (Kind, Strin
         ),
     };
     let (kind, effect) = if counted > growth_max {
-        (Kind::MemoryFull, "so writes are refused")
+        (Kind::MemoryFull, "are refused")
     } else {
-        (Kind::MemoryLow, "and then writes are refused")
+        (Kind::MemoryLow, "will soon be refused")
     };
     let text = format!(
-        "other programs use {cause}, which leaves {} for the data; they take {}, {effect}, and no key is evicted; stop \
-         those programs, add memory or delete keys, or set a lower max-memory for a cache",
+        "other programs use {cause}, which leaves {} for the data; the data take {}, so writes {effect}, and no key \
+         is evicted; stop those programs, add memory or delete keys, or give a cache a lower max-memory",
         size(growth_max),
         size(counted)
     );

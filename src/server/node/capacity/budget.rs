@@ -231,10 +231,18 @@ impl Budget {
         if taken > self.report().margin() / 2 { taken } else { 0 }
     }
 
+    /// Returns the memory of this node as if its limit were what other programs leave.
+    fn left(&self) -> MemoryReport {
+        let left = MemoryReport::unmeasured(self.limit - self.taken());
+        MemoryReport { unlisted: left.unlisted.max(self.lasting()), ..left }
+    }
+
     fn follow_neighbours(&mut self) {
-        let (taken, waste) = (self.taken(), self.settled() - self.unlisted_min());
-        let left = (self.limit - taken).saturating_sub(waste);
-        self.neighbours.set_own((taken > 0).then(|| MemoryReport::unmeasured(left).data_max()));
+        let left = self.left();
+        // The neighbours have peaks too, so the margin stays that of the whole limit.
+        let reserve = self.report().margin().max(left.limit / RESERVE_PART);
+        let size = left.limit.saturating_sub(self.lasting() + reserve).clamp(1, left.data_max());
+        self.neighbours.set_own((left.limit < self.limit).then_some(size));
     }
 
     pub(crate) fn report(&self) -> MemoryReport {
@@ -255,10 +263,7 @@ impl Budget {
 
     /// Returns the bytes that this node has for everything but the data.
     fn room(&self) -> u64 {
-        let limit = self.limit - self.taken();
-        let waste = self.settled() - self.unlisted_min();
-        let left = MemoryReport::unmeasured(limit);
-        left.room_beside(self.ledger.data + waste).max(self.limit / ROOM_MIN_PART)
+        self.left().room_beside(self.ledger.data).max(self.limit / ROOM_MIN_PART)
     }
 
     /// Like [`Budget::room`], for the member that has least.
@@ -278,7 +283,7 @@ impl Budget {
     /// be returned to the system, but some may not be.
     pub(crate) fn free(&self) -> u64 {
         let latest = self.unlisted.map_or(0, |unlisted| unlisted.latest);
-        self.unused().saturating_sub(latest.saturating_sub(self.settled()))
+        self.unused().saturating_sub(latest.saturating_sub(self.left().unlisted))
     }
 
     /// Divides the room. The process must have a limit.
@@ -338,8 +343,12 @@ impl Budget {
     }
 
     fn settled(&self) -> u64 {
-        let low = self.unlisted.map_or(0, |Unlisted { lows, .. }| lows[0].min(lows[1]));
-        low.max(self.unlisted_min())
+        self.lasting().max(self.unlisted_min())
+    }
+
+    /// Returns the unlisted memory that has lasted for [`SETTLING`].
+    fn lasting(&self) -> u64 {
+        self.unlisted.map_or(0, |Unlisted { lows, .. }| lows[0].min(lows[1]))
     }
 
     fn unlisted_min(&self) -> u64 {
@@ -408,6 +417,21 @@ mod tests {
         assert_eq!(large.data_max(), small.data_max(), "its limit counts while it is down");
         large.members.follow_peers(|_| false, Votes::default());
         assert_eq!(large.data_max(), 3536 * MIB);
+    }
+
+    #[test]
+    fn other_programs_take_room_and_stop_the_growth_but_leave_the_limit_of_the_data() {
+        let beside = |others: u64, resident| {
+            let budget = &mut budget(1024, 200);
+            budget.on_left((1024 - others) * MIB);
+            measure(budget, 0..10, resident);
+            assert_eq!(budget.data_max(), 848 * MIB);
+            (budget.neighbours.growth_max().map(|size| size / MIB), budget.room() / MIB)
+        };
+        assert_eq!(beside(32, 220), (None, 712));
+        assert_eq!(beside(512, 220), (Some(378), 200));
+        assert_eq!(beside(512, 400), (Some(248), 48), "its own waste counts too");
+        assert_eq!(beside(1024, 220), (Some(0), 16));
     }
 
     /// Returns a budget with a room of 640 MiB, of which the clients hold `clients` MiB.

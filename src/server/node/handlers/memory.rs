@@ -13,6 +13,7 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
+    protocol::Protocol,
     record::NodeId,
     time::{Instant, Millis, Now},
 };
@@ -20,7 +21,7 @@ use base::{
 /// How often the shares are computed again while something waits for memory.
 const RETRY: Millis = Millis(10);
 /// The first protocol with [`Frame::GrowthMax`].
-const HAS_GROWTH_MAX: u16 = 22;
+const HAS_GROWTH_MAX: Protocol = Protocol(22);
 
 /// The methods that drivers and simulations call.
 impl Node {

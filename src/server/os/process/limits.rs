@@ -3,9 +3,10 @@
 use crate::system::{self, Group, Used};
 
 /// If the data directory is in memory, the process keeps at least the limit divided by this, and [`PROCESS_EXTRA`], or
-/// half of the limit if that is less. The rest holds two checkpoints and the log.
+/// the limit divided by [`SMALL_PROCESS_PART`] if that is less. The rest holds two checkpoints and the log.
 const PROCESS_PART: u64 = 4;
 const PROCESS_EXTRA: u64 = 32 << 20;
+const SMALL_PROCESS_PART: u64 = 3;
 /// The sockets of a group are taken for those of this process while others use less than the limit divided by this.
 const ALONE_PART: u64 = 16;
 
@@ -70,7 +71,7 @@ impl SystemLimits {
 
 /// Returns the most of `limit` that a data directory in memory may take.
 pub(crate) fn files_max(limit: u64) -> u64 {
-    limit - (limit / PROCESS_PART + PROCESS_EXTRA).min(limit / 2)
+    limit - (limit / PROCESS_PART + PROCESS_EXTRA).min(limit / SMALL_PROCESS_PART)
 }
 
 fn share_of_group(limit: u64, used: Used, own: Own) -> Option<Share> {
@@ -132,6 +133,6 @@ mod tests {
             [left(0, 400), left(400, 400), left(450, 400), left(450, 0)],
             [600, 600, 550, 550].map(Some)
         );
-        assert_eq!([64, 256, 4096].map(|mib| files_max(mib << 20) >> 20), [32, 160, 3040]);
+        assert_eq!([64, 256, 4096].map(|mib| files_max(mib << 20) >> 20), [42, 170, 3040]);
     }
 }
