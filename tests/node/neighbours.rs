@@ -91,11 +91,10 @@ fn a_cache_goes_on_evicting_beside_a_small_neighbour_or_with_a_lower_max_memory(
         let stage = &mut caches();
         for node in 0..3 {
             assert_eq!(stage.ask(node, &format!("CONFIG SET maxmemory {max_memory}")), "+OK");
-            leave(stage, node, left);
         }
         for key in 0..200 {
-            let reply = in_full(stage, 1, &format!("SETRANGE {key} {} x", VALUE_SIZE - 1));
-            assert!(reply.starts_with(":20000"), "{left} {key} {reply}");
+            (0..3).for_each(|node| leave(stage, node, left));
+            assert!(add(stage, 1, key), "{left} {key}");
         }
     }
 }
