@@ -142,14 +142,20 @@ fn followers_are_listed_as_replicas_if_the_setting_says_so() {
     fixture.directory.followers_are_replicas = true;
     let own = "name db1:9000 ip db1 port 9000 runid flags slave role-reported slave master-link-status ok \
         master-host db2 master-port 9000 slave-priority 100 slave-repl-offset 0";
-    assert_eq!(fixture.ask("SENTINEL REPLICAS jobs\n"), own, "db3 has no sentinel port");
-    assert!(fixture.ask("SENTINEL MASTER jobs\n").contains("num-slaves 1 "));
+    let both = format!("{own} {}", own.replace("db1", "db3"));
+    assert_eq!(fixture.ask("SENTINEL REPLICAS jobs\n"), both, "db3 needs no sentinel port");
+    assert!(fixture.ask("SENTINEL MASTER jobs\n").contains("num-slaves 2 "));
+    fixture.look(Some(1), &[0, 1]);
+    assert_eq!(fixture.ask("SENTINEL REPLICAS jobs\n"), own, "the address of db3 is unknown");
     fixture.look(None, &[1, 2]);
-    assert!(fixture.ask("SENTINEL SLAVES jobs\n").contains("flags s_down,slave,disconnected"));
+    assert_eq!(fixture.ask("SENTINEL SLAVES jobs\n"), "", "it waits for the election");
     let replica = "slave db2:9000 db2 9000 @ jobs db1 9000";
-    assert!(fixture.look(Some(0), &[1, 2]).ends_with(&format!("db1 9000 +slave {replica}")));
+    assert!(fixture.look(Some(0), &[1, 2]).contains(&format!("db1 9000 +slave {replica}")));
+    assert_eq!(fixture.sentinel.poll_released(), Some(CLIENT));
+    assert!(fixture.ask("").contains("port 9000 runid flags slave role-reported slave"));
     assert!(fixture.look(Some(0), &[2]).ends_with(&format!("+sdown {replica}")));
-    assert!(fixture.ask("SENTINEL REPLICAS jobs\n").contains("master-link-status err"));
+    let down = "flags s_down,slave,disconnected role-reported slave master-link-status err";
+    assert!(fixture.ask("SENTINEL REPLICAS jobs\n").contains(down));
 }
 
 #[test]
