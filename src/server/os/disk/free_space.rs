@@ -17,7 +17,7 @@ use std::{
 
 use rustix::{fs::FallocateFlags, io::Errno};
 
-use crate::process::stop::Stopper;
+use crate::process::{in_memory, stop::Stopper};
 use node::{Fullness, Space};
 
 /// Space is low when less than a tenth is left, and less than [`LOW_MAX`].
@@ -158,12 +158,9 @@ impl FreeSpace {
 
 /// Returns the free bytes and the size of the disk that holds `path`, if the system reports them.
 pub(super) fn free_and_total(path: &Path) -> Option<(u64, u64)> {
-    super::in_memory::within_limit(path, of_file_system(path))
-}
-
-pub(super) fn of_file_system(path: &Path) -> Option<(u64, u64)> {
-    let found = rustix::fs::statvfs(path).ok().filter(|found| found.f_blocks > 0)?;
-    Some((found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize))
+    let found = rustix::fs::statvfs(path).ok().filter(|found| found.f_blocks > 0);
+    let space = found.map(|it| (it.f_bavail * it.f_frsize, it.f_blocks * it.f_frsize));
+    in_memory::within_limit(path, space)
 }
 
 /// Whether the disk that holds `path` has room beyond what a node's log needs.

@@ -23,7 +23,6 @@ mod checkpoint_thread;
 pub(crate) mod directory;
 pub(crate) mod dump_thread;
 pub(crate) mod free_space;
-pub(crate) mod in_memory;
 pub(crate) mod log_end;
 mod log_thread;
 mod mount;

@@ -11,9 +11,11 @@ use socket2::SockRef;
 
 use crate::system::{limit_unsent, write_and_end_segment};
 
-/// The sockets together get the limit of the process divided by this.
-const QUEUES_PART: u64 = 32;
-/// That is divided among at least this many, because a socket can't give back what it took while there were few.
+/// The unsent bytes of all sockets get the limit of the process divided by this.
+const UNSENT_PART: u64 = 64;
+/// The same for the segments by which the sockets exceed that. They get more, because short segments cost system calls.
+const SEGMENTS_PART: u64 = 16;
+/// The unsent bytes are divided among at least this many sockets, since none can give back what it took earlier.
 const SOCKETS_MIN: u64 = 64;
 /// A socket may always hold this many bytes, and one segment of this size.
 const SIZE_MIN: usize = 4096;
@@ -40,13 +42,13 @@ impl QueueLimit {
             return Self::NONE;
         }
         // Powers of two change rarely, and each change costs a system call for each socket.
-        let half_of_share = |sockets: u64, size_max: usize| {
-            let size = (process_limit / QUEUES_PART / 2 / sockets.max(1)) as usize;
+        let share = |part: u64, sockets: u64, size_max: usize| {
+            let size = (process_limit / part / sockets.max(1)) as usize;
             if size < size_max { 1 << size.max(SIZE_MIN).ilog2() } else { usize::MAX }
         };
         Self {
-            unsent: half_of_share((sockets as u64).max(SOCKETS_MIN), QUEUE_SIZE_MAX),
-            segment: half_of_share(sockets as u64, SEGMENT_SIZE_MAX),
+            unsent: share(UNSENT_PART, (sockets as u64).max(SOCKETS_MIN), QUEUE_SIZE_MAX),
+            segment: share(SEGMENTS_PART, sockets as u64, SEGMENT_SIZE_MAX),
         }
     }
 }
@@ -152,7 +154,7 @@ mod tests {
         };
         assert_eq!([in_kib(0, 10_000), in_kib(16_384, 50)], [[None, None]; 2]);
         assert_eq!(in_kib(256, 0), [Some(64), None]);
-        assert_eq!(in_kib(256, 200), [Some(16), Some(16)]);
+        assert_eq!(in_kib(256, 300), [Some(8), Some(32)]);
         assert_eq!(in_kib(256, 10_000), [Some(4), Some(4)]);
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod freeze;
+pub(crate) mod in_memory;
 pub(crate) mod limits;
 pub(crate) mod memory;
 pub(crate) mod open_files;

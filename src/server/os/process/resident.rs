@@ -9,10 +9,10 @@ use std::{
 use tracing::warn;
 
 use super::{
+    in_memory,
     limits::{Own, SystemLimits, files_max},
     memory::{self, Purger},
 };
-use crate::disk::in_memory;
 use base::time::{Instant, Millis, Now};
 use node::Node;
 

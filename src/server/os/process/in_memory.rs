@@ -5,16 +5,14 @@ use std::path::Path;
 
 use tracing::{info, warn};
 
-use crate::{
-    process::{
-        limits::{self, SystemLimits},
-        memory,
-    },
-    system,
+use super::{
+    limits::{self, SystemLimits},
+    memory,
 };
+use crate::system;
 
 /// Returns the free and the total bytes for the files in `path`, given those that the file system reports.
-pub(super) fn within_limit(path: &Path, space: Option<(u64, u64)>) -> Option<(u64, u64)> {
+pub(crate) fn within_limit(path: &Path, space: Option<(u64, u64)>) -> Option<(u64, u64)> {
     if !system::is_in_memory(path) {
         return space;
     }
@@ -26,15 +24,16 @@ pub(super) fn within_limit(path: &Path, space: Option<(u64, u64)>) -> Option<(u6
 }
 
 /// Returns the most memory that the files in `path` could take if nothing limited it: 0 if they are on a disk.
-pub(crate) fn size(path: &Path) -> u64 {
+pub(super) fn size(path: &Path) -> u64 {
     if !system::is_in_memory(path) {
         return 0;
     }
-    super::free_space::of_file_system(path).map_or(u64::MAX, |(_, total)| total)
+    let found = rustix::fs::statvfs(path).ok().filter(|found| found.f_blocks > 0);
+    found.map_or(u64::MAX, |found| found.f_blocks * found.f_frsize)
 }
 
 /// Logs how the limit is divided, if the data directory is in memory.
-pub(crate) fn announce(path: &Path) {
+pub(super) fn announce(path: &Path) {
     let size @ 1.. = size(path) else { return };
     let (_, Some(allowed)) = memory::limits() else { return };
     let files_max = limits::files_max(allowed);
