@@ -355,12 +355,14 @@ fn answered_like_in_redis(requests: &str) {
                 continue;
             }
             let [ours, theirs] = servers.each_mut().map(Server::reply);
-            // Redis 7.0 lists the rules about single commands in an order that changes with each start.
+            // Redis 7.0 lists the rules about single commands in an order that changes with each start, and lacks
+            // the classes of subkey notifications.
             let sorted = |reply: &[u8]| {
                 without_varying_parts(reply)
                     .escape_ascii()
                     .to_string()
                     .replace("+select|0 -get", "-get +select|0")
+                    .replace("KEtmdnSTV", "KEtmdn")
             };
             if sorted(&ours) != sorted(&theirs) {
                 let (ours, theirs) = (ours.escape_ascii(), theirs.escape_ascii());

@@ -63,10 +63,10 @@ fn problem(port: u16, name: &str) -> Option<String> {
     all.find(|problem| problem["name"] == name).map(Value::to_string)
 }
 
-fn restart_with_flag(nodes: &mut Nodes, node: usize) -> Process {
+fn restart_with_flag(nodes: &mut Nodes, node: usize, flags: &[&str]) -> Process {
     nodes.kill(node);
     let mut command = program(&[LIKE_REDIS]);
-    command.args(nodes.args(node));
+    command.args(nodes.args(node)).args(flags);
     let process = Process::spawn(command);
     wait_until("the node", || answers(nodes.ports[node]));
     wait_for_strong(nodes.ports[node]);
@@ -192,7 +192,7 @@ fn an_existing_node_keeps_the_keys_of_its_weaker_databases_under_their_numbers()
             ["OK", "OK"]
         );
     }
-    let _node = restart_with_flag(&mut nodes, 0);
+    let _node = restart_with_flag(&mut nodes, 0, &[]);
     let mut client = Client::connect(nodes.ports[0]);
     for db in 0..3 {
         assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
@@ -207,7 +207,7 @@ fn the_status_names_members_that_differ_where_clients_can_notice() {
     let mut nodes = Nodes::start(2);
     let [plain, other] = [nodes.ports[0], nodes.ports[1]];
     wait_for_strong(plain);
-    let _node = restart_with_flag(&mut nodes, 1);
+    let _node = restart_with_flag(&mut nodes, 1, &["--sentinel-replicas=false"]);
     let says = |part: &str| {
         let has_part =
             |port| problem(port, "settings_differ").is_some_and(|text| text.contains(part));
