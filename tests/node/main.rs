@@ -38,6 +38,7 @@ mod long_reads;
 mod long_searches;
 mod long_work;
 mod lua;
+mod member_memory;
 mod messages;
 mod meter;
 mod mover_search;

@@ -14,6 +14,10 @@ pub struct Oversized {
     /// Sent before the bursts, while every node gives a request little memory and time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub costly: Vec<Costly>,
+    /// With [`Resource::Process`]: only this member gets little room, and the bursts are not sent. Taken modulo the
+    /// number of members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub small_member: Option<usize>,
 }
 
 /// A transaction or a script that sets a key, and then exceeds its meter.

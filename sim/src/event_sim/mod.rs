@@ -82,6 +82,7 @@ mod runaway;
 mod scrubbing;
 mod sessions;
 pub mod shards;
+mod small_member;
 mod stop;
 mod users;
 mod vectors;

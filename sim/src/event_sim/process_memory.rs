@@ -6,6 +6,7 @@ use node::Measured;
 use super::{
     World,
     net::{Owner, Segment},
+    small_member,
 };
 use crate::{
     case::{Burst, LargeWrite, Oversized},
@@ -21,6 +22,9 @@ pub(super) fn crowd_processes(world: &mut World<'_>, oversized: &Oversized) -> R
     let nodes = (0..world.hosts.len()).filter_map(|id| world.node(id));
     let held = nodes.map(|node| node.memory_held()).max().unwrap_or(0);
     let limit = oversized.room + 2 * held;
+    if let Some(choice) = oversized.small_member.filter(|_| small_member::is_possible(world)) {
+        return small_member::run(world, choice, limit);
+    }
     let allowed_bytes = Some(limit);
     for id in 0..world.hosts.len() {
         let (now, host) = (world.now(id), &mut world.hosts[id]);

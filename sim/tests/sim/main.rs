@@ -13,6 +13,7 @@ mod regressions;
 mod roles;
 mod search;
 mod shards;
+mod small_member;
 mod standby;
 mod status;
 mod torn;

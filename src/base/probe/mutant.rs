@@ -324,6 +324,16 @@ named! {
         IgnoresOtherWriters => "ignores_other_writers",
         /// P1: a node accepts what fits its own memory, although another member has less.
         IgnoresSmallestMember => "ignores_smallest_member",
+        /// P5: the cluster goes by the limit of a member that is too small for its data.
+        GoesByTooSmallMember => "goes_by_too_small_member",
+        /// P5: members are too small although they are the majority.
+        GoesByLargestMember => "goes_by_largest_member",
+        /// P5: a member is too small as soon as a full cluster exceeds its limit by a byte.
+        DropsFullMember => "drops_full_member",
+        /// P6: a member that is too small stays connected, and takes all entries.
+        TooSmallMemberStays => "too_small_member_stays",
+        /// P7: a member replays the entries that it has missed, however large the data were meanwhile.
+        ReplaysBeyondLimit => "replays_beyond_limit",
         /// P2: a large request is read although there is no memory for it.
         AdmitsEveryRequest => "admits_every_request",
         /// P3: keys keep changing however many old values the snapshots hold.

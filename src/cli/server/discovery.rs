@@ -10,7 +10,7 @@ use base::members::{Configuration, Members};
 use log::Home;
 use node::discovery::{Decision, Discovery, State};
 use os::{
-    Directory, JoinResponse, Waiting, query_state, send_join_request,
+    Directory, JoinResponse, Waiting, ask_to_be_added, query_state,
     tls::{Tls, TlsOptions},
 };
 
@@ -29,6 +29,7 @@ pub(super) fn removed_by(data: &Path) -> Option<Configuration> {
 pub(super) fn run(
     discovery: Discovery<'_>,
     tls: Option<&TlsOptions>,
+    memory_limit: u64,
     waiting: &Waiting,
     has_new_list: impl Fn() -> bool,
 ) -> Option<Members> {
@@ -37,7 +38,7 @@ pub(super) fn run(
     waiting.set_reason(state.text());
     let began = Instant::now();
     while !has_new_list() {
-        match ask_all(discovery, tls, waiting, began.elapsed() >= LISTEN_MIN) {
+        match ask_all(discovery, tls, memory_limit, waiting, began.elapsed() >= LISTEN_MIN) {
             Ok(members) => return Some(members),
             Err(why) => {
                 if waiting.set_reason(&why) {
@@ -55,6 +56,7 @@ pub(super) fn run(
 fn ask_all(
     discovery: Discovery<'_>,
     tls: Option<&TlsOptions>,
+    memory_limit: u64,
     waiting: &Waiting,
     may_found: bool,
 ) -> Result<Members, String> {
@@ -66,15 +68,17 @@ fn ask_all(
         Decision::Found if may_found => Ok(discovery.founders.clone()),
         Decision::Found => Err("all nodes are empty, and are about to form a cluster".to_owned()),
         Decision::Join(members) => Ok(members),
-        Decision::Add(member) => Err(match send_join_request(&member, own, true, tls.as_mut()) {
-            Ok(JoinResponse::Configuration { delay, .. }) if delay.is_empty() => {
-                format!("{member} is adding this node")
-            }
-            Ok(JoinResponse::Configuration { delay: why, .. } | JoinResponse::Refused(why)) => {
-                format!("{member} says: {why}")
-            }
-            Err(error) => format!("{member}: {error}"),
-        }),
+        Decision::Add(member) => {
+            Err(match ask_to_be_added(&member, own, memory_limit, tls.as_mut()) {
+                Ok(JoinResponse::Configuration { delay, .. }) if delay.is_empty() => {
+                    format!("{member} is adding this node")
+                }
+                Ok(JoinResponse::Configuration { delay: why, .. } | JoinResponse::Refused(why)) => {
+                    format!("{member} says: {why}")
+                }
+                Err(error) => format!("{member}: {error}"),
+            })
+        }
         Decision::Wait(why) => Err(why),
     }
 }

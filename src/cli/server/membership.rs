@@ -8,8 +8,8 @@ use client::Retry;
 use log::{Disk as _, Home, OpenError, Owner};
 use node::discovery::{Discovery, State};
 use os::{
-    AccessOptions, DataOptions, Directory, JoinResponse, Listeners, NodeError, idle_while,
-    send_join_request,
+    AccessOptions, DataOptions, Directory, JoinResponse, Listeners, NodeError, ask_to_be_added,
+    idle_while, send_join_request,
     tls::{Tls, TlsFiles, TlsOptions},
 };
 use tool::{Failure, output::print};
@@ -78,6 +78,8 @@ pub(super) struct MembershipOptions<'a> {
     /// Whether `--advertise` is given, so that the node's address may differ from the stored one.
     pub(super) advertises: bool,
     pub(super) data: &'a DataOptions,
+    /// The limit of this process, or 0 for none.
+    pub(super) memory_limit: u64,
     pub(super) tls: Option<&'a TlsOptions>,
 }
 
@@ -96,7 +98,7 @@ impl MembershipOptions<'_> {
             let mut directory = self.own_directory()?;
             let search = Discovery { founders: &self.from_flags, removed_by: removed_by.as_ref() };
             let found = idle_while(listeners, &self.from_flags, access, |waiting| {
-                discovery::run(search, self.tls, waiting, has_new_list)
+                discovery::run(search, self.tls, self.memory_limit, waiting, has_new_list)
             })?;
             let Some(members) = found else { return Ok(None) };
             if removed_by.is_some() {
@@ -275,7 +277,12 @@ impl MembershipOptions<'_> {
         let mut retry = Retry::within(JOIN_TIMEOUT, PAUSE);
         let (mut logged, mut why) = (Vec::new(), "--join names only this node itself".to_owned());
         for member in self.join.iter().filter(|member| *member != own).cycle() {
-            why = match send_join_request(member, own, may_add, tls.as_mut()) {
+            let response = if may_add {
+                ask_to_be_added(member, own, self.memory_limit, tls.as_mut())
+            } else {
+                send_join_request(member, own, false, tls.as_mut())
+            };
+            why = match response {
                 Ok(JoinResponse::Configuration { configuration, .. }) if !may_add => {
                     match Members::joining(configuration, own) {
                         Some(members) => return Ok(members),

@@ -118,6 +118,7 @@ fn serve(
         join: &node.join,
         discovers: node.discovers(),
         advertises,
+        memory_limit: 0,
         data: &options,
         tls: access.tls.as_ref(),
     };

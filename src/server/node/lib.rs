@@ -41,7 +41,10 @@
 pub use crate::{
     accounts::acl_file::AclTask,
     busy::{Busy, Interrupt, Task},
-    capacity::disk::{Fullness, Space},
+    capacity::{
+        disk::{Fullness, Space},
+        members::Usage as MemoryUsage,
+    },
     checkpoint::CheckpointPart,
     claims::Claims,
     commands::Loading,

@@ -62,6 +62,25 @@ fn no_operation_fails_from_one_node_to_five_and_back_to_another_one() {
     assert_says(&members(all[4], "remove 0"), 0, "1 of 1 nodes vote");
 }
 
+#[test]
+fn a_node_with_too_little_memory_is_refused_and_joins_once_the_data_fit() {
+    let mut fleet = Fleet::found(1, &LONG_SUSPECT_TIMEOUT);
+    let [first, new, ..] = six(&fleet);
+    let mut client = Client::connect(first);
+    for key in 0..50 {
+        assert_eq!(client.ask(&format!("SETRANGE {key} 999999 x")), "1000000");
+    }
+    let flags = ["--join", &name(first), "--max-process-memory", "64mb"];
+    let refusal = quorate(&fleet.command(new, &flags));
+    assert_says(&refusal, 2, "this node may use 64.0 MiB of memory");
+    assert_says(&refusal, 2, "holds 37.3 MiB of data, and the cluster has 47.");
+    wait_for_members(&[first]);
+
+    assert_eq!(client.ask("FLUSHALL"), "OK");
+    fleet.start(new, &flags);
+    wait_for_members(&[first, new]);
+}
+
 /// Kills one of these nodes or the coordinator within a second or so, and starts it again.
 fn kill_one(fleet: &mut Fleet, rng: &mut Rng, ports: &[u16], at: u16) {
     thread::sleep(Duration::from_millis(rng.below(900)));

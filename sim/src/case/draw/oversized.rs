@@ -26,7 +26,8 @@ pub(super) fn add(case: &mut Case) {
     }
 
     let costly = (0..chance.below(3)).map(|_| costly(&mut chance, case.config.nodes)).collect();
-    let oversized = Oversized { resource, room, bursts, failover_after_ms, costly };
+    let oversized =
+        Oversized { resource, room, bursts, failover_after_ms, costly, small_member: None };
     let mut chance = Chance::new(case.seed, "crowd", 0);
     let is_crowd = chance.percent(25);
     case.oversized = Some(if is_crowd { crowd(&mut chance, case, oversized) } else { oversized });
@@ -54,12 +55,9 @@ fn crowd(chance: &mut Chance, case: &mut Case, oversized: Oversized) -> Oversize
         };
         Burst { node, db: 9, write, grouping, size, count }
     };
-    Oversized {
-        resource: Resource::Process,
-        room,
-        bursts: (0..24).map(burst).collect(),
-        ..oversized
-    }
+    let bursts = (0..24).map(burst).collect();
+    let small_member = (chance.percent(35) && nodes >= 3).then(|| chance.below(nodes) as usize);
+    Oversized { resource: Resource::Process, room, bursts, small_member, ..oversized }
 }
 
 /// Returns writes to databases 1 and 2 at every node. A disk has room for those of one node, but not for all.

@@ -43,6 +43,9 @@ pub(super) fn objection_to_stop(node: &Node) -> Option<String> {
 
 /// Returns why a majority can't count on this peer now, or `None` if it can.
 fn weakness(node: &Node, peer: &Peer) -> Option<&'static str> {
+    if node.capacity.budget.members.is_peer_too_small(peer.id) {
+        return Some("has too little memory");
+    }
     let Some(health) = peer.health.received else { return Some("is unreachable") };
     match health.condition {
         Condition::Damaged => Some("has damaged files"),

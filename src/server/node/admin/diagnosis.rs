@@ -1,6 +1,6 @@
 //! Finds what is wrong with a node, and says what to do about it.
 
-use super::{horizon, indexes, shards::shard_problems};
+use super::{horizon, indexes, member_memory, shards::shard_problems};
 use crate::{
     Busy, Node,
     capacity::{self, disk::checkpoint_estimate, memory::of_strong, stall::STALL},
@@ -25,7 +25,9 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     }
     let fenced = node.fence_reason().map(|text| (Kind::Displaced, text.to_owned()));
     let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
-    let stuck = divergence(node).or(stuck);
+    // A node that is too small has no links, and the advice for what follows from that would mislead.
+    let is_apart = node.capacity.budget.members.is_too_small();
+    let stuck = divergence(node).or(stuck.filter(|_| !is_apart));
     let clock = node.replica.wall_clock.is_wrong().then(|| {
         let until = "until it is set right, this node avoids leading";
         let weaker = for_weaker_keys(node, " and refuses writes to the weaker databases");
@@ -35,7 +37,7 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
         let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
         (Kind::DisasterStart, text.to_owned())
     });
-    let behind = catch_up_problem(node).map(|text| (Kind::CatchingUp, text));
+    let behind = catch_up_problem(node).filter(|_| !is_apart).map(|text| (Kind::CatchingUp, text));
     let leader =
         leader_problem(node, now).filter(|_| stuck.is_none()).map(|text| (Kind::NoLeader, text));
     let all = [
@@ -100,6 +102,7 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
         .chain(node.standby_problems(now))
         .chain([acl_file_problem(node, now)])
         .chain(stall_problems(node))
+        .chain([member_memory::own_problem(node), member_memory::peer_problem(node)])
         .chain([horizon::blocked_problem(node)])
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
@@ -287,7 +290,8 @@ fn digest_problem(node: &Node) -> Option<(Kind, String)> {
 
 fn member_problem(node: &Node) -> Option<(Kind, String)> {
     let down = names_of(node, |peer| !peer.links.is_live());
-    if node.capacity.disk.is_cut_off {
+    let members = &node.capacity.budget.members;
+    if node.capacity.disk.is_cut_off || members.is_too_small() {
         None
     } else if node.peers.service == Service::Relayed && down.is_empty() {
         let text = "this node is joining the cluster, and passes requests to the others; wait";
@@ -302,6 +306,9 @@ fn member_problem(node: &Node) -> Option<(Kind, String)> {
         let weaker = for_weaker_keys(node, ", except in the eventual database");
         Some((Kind::NoMajority, format!("{why}; requests are refused here{weaker}; {advice}")))
     } else {
+        let down = names_of(node, |peer| {
+            !peer.links.is_live() && members.limit_if_too_small(peer.id).is_none()
+        });
         let mut text = format!("can't reach {down}; start what is down, or check the network");
         for peer in node.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
             text += &format!(
@@ -380,6 +387,9 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
         )),
         _ => None,
     };
+    if node.capacity.budget.members.is_too_small() {
+        return [None, None];
+    }
     [full, low.map(|text| (Kind::MemoryLow, text))]
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod info;
 mod keyspace;
 pub(crate) mod latency_doctor;
 mod leader;
+mod member_memory;
 pub(crate) mod memory;
 mod metrics;
 pub(crate) mod observation;

@@ -309,6 +309,10 @@ impl Node {
 
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
+        if self.capacity.budget.members.is_too_small() {
+            self.capacity.eviction.due_at = None;
+            return;
+        }
         let databases = Databases::of(&self.replica.store, &self.tables);
         let own = &self.setup.settings;
         if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, databases, own) {
@@ -535,6 +539,7 @@ impl Node {
             || self.trails_in_indexes()
             || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full
+            || self.capacity.budget.members.is_too_small()
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
 
         let limits = self.setup.request_limits();

@@ -4,6 +4,7 @@
 //! stream, which is numbered and acknowledged, and its requests. The other side only responds. The matches list every
 //! kind of frame, so a new kind does not compile until it is handled here.
 
+use super::member_memory;
 use crate::{
     LinkId, Node,
     capacity::tracks_usage,
@@ -121,6 +122,9 @@ impl Node {
             }
             (Side::Dialed { to, live: false }, Frame::Welcome(welcome)) => {
                 self.on_welcome(now, link, to, &welcome)?;
+            }
+            (Side::Dialed { to, live: false }, Frame::MemoryUsage { .. }) => {
+                member_memory::on_usage(self, now, to, frame)
             }
             (Side::Dialed { to, live: false }, Frame::Refuse { incarnation, reason }) => {
                 let reason = String::from_utf8_lossy(reason);
@@ -336,6 +340,7 @@ impl Node {
             Frame::Settings { .. } => self.peers.on_settings(from, frame),
             Frame::DiskSpace { usable } => self.on_disk_space(from, usable),
             Frame::Memory { .. } => self.on_memory(from, frame),
+            Frame::MemoryUsage { .. } => member_memory::on_usage(self, now, from, frame),
             Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
             Frame::AskWeakerKeys { id } => on_ask_weaker_keys(self, link, id),
@@ -447,6 +452,7 @@ impl Node {
                 self.on_strong(now, (from, true), (is_last, part))?
             }
 
+            Frame::MemoryUsage { .. } => member_memory::on_usage(self, now, from, frame),
             opening!() | stream!() | questions!() | membership!() | identities!() | horizon!() => {
                 return Err(Hangup::Unexpected);
             }

@@ -3,6 +3,7 @@
 //!
 //! No component calls another one's handlers. It returns its result instead, and the node acts on that at once.
 
+use super::member_memory;
 use crate::{
     Action, LinkId, Node,
     capacity::disk::Fullness,
@@ -69,6 +70,10 @@ impl Node {
             self.refuse_caller(link, incarnation, &reason);
             return Ok(());
         }
+        self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
+        if !member_memory::introduce(self, link, from) {
+            return Ok(());
+        }
         self.introduce_self(now, link, &caller);
         self.admit_caller(now, link, &hello);
         self.send_welcome(now, link, from);
@@ -133,14 +138,13 @@ impl Node {
             && name != self.members.name(hello.from)
     }
 
-    /// Records the caller's version and address, and sends what it must know of this node before the welcome.
+    /// Records the caller's address, and sends what it must know of this node before the welcome.
     fn introduce_self(&mut self, now: Now, link: LinkId, caller: &Caller<'_>) {
         let (greeting, from) = (&caller.greeting, caller.hello.from);
         self.on_link_changed(now, from);
         if let Some(horizon) = self.replica.horizon_greeting() {
             self.links.write(link, |out| out.extend(horizon));
         }
-        self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
         if let Some(identity) = self.cluster.chosen_identity() {
             self.links.send(link, &Frame::Cluster { identity: identity.to_bits() });
         }
@@ -222,8 +226,8 @@ impl Node {
         welcome: &Welcome,
     ) -> Result<(), Hangup> {
         // An older release welcomes this node, but could not read what it sends. If the peer has been upgraded, its
-        // next hello says so, and this node dials again.
-        if self.cluster.is_outdated(to) {
+        // next hello says so, and this node dials again. A member that is too small has no links (P6).
+        if self.cluster.is_outdated(to) || self.capacity.budget.members.keeps_apart_from(to) {
             self.close(now, link);
             return Ok(());
         }

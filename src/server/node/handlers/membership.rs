@@ -4,6 +4,7 @@
 //! leader appends it to the log, and every node adopts it once it is committed. Members then report their progress,
 //! until the leader can propose the next step.
 
+use super::member_memory;
 use crate::{
     Action, LinkId, Node, capacity,
     connections::Ticket,
@@ -89,7 +90,7 @@ impl Node {
         let from = self.members.me();
         let (address, configuration) =
             (self.members.address(from).to_string(), &self.members.configuration().encode());
-        self.links.send_last(
+        self.links.send(
             link,
             &Frame::Joined {
                 from,
@@ -98,6 +99,9 @@ impl Node {
                 configuration,
             },
         );
+        // A node of an earlier release reads only the first frame.
+        member_memory::introduce_to_joiner(self, link);
+        self.links.close_when_written(link);
     }
 
     /// Returns what this node tells one that is looking for its cluster.

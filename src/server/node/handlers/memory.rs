@@ -3,6 +3,7 @@
 //! This module owns no state. It fills the ledger from the components, and gives each one the share of the room that
 //! the budget has computed.
 
+use super::member_memory;
 use crate::{
     LinkId, Node,
     capacity::{
@@ -46,6 +47,12 @@ impl Node {
         self.clients.table.read_size_max(link)
     }
 
+    /// Whether this node has disconnected because its memory does not hold the data of its cluster.
+    #[must_use]
+    pub const fn is_too_small(&self) -> bool {
+        self.capacity.budget.members.is_too_small()
+    }
+
     /// Returns the bytes of data and buffers that the node holds.
     #[must_use]
     pub fn memory_held(&self) -> u64 {
@@ -73,6 +80,7 @@ impl Node {
 
     /// Tells the peers what this node has room for.
     pub(crate) fn report_memory(&mut self) {
+        member_memory::report(self);
         let (budget, peers) = (&mut self.capacity.budget, &mut self.peers);
         budget.members.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
         if budget.limit() == 0 {
@@ -95,7 +103,8 @@ impl Node {
         self.follow_data_limit();
     }
 
-    fn follow_data_limit(&mut self) {
+    pub(super) fn follow_data_limit(&mut self) {
+        member_memory::judge(self);
         let data_max = self.capacity.budget.data_max();
         self.setup.settings.process_data_max = data_max;
         self.capacity.is_near_limit = counted(self.databases()) > data_max / 4 * 3 && data_max > 0;
@@ -109,6 +118,7 @@ impl Node {
     pub(crate) fn maybe_share_memory(&mut self, now: Now) {
         if self.capacity.watch.is_on || self.clients.table.has_large_inputs() {
             self.share_memory(now);
+            member_memory::follow_verdicts(self, now);
         }
     }
 
@@ -127,13 +137,16 @@ impl Node {
 
         let unsent = if self.raft().leads().is_some() { self.links.unsent_size() } else { 0 };
         let windows = self.setup.limits.entries_window * (self.members.len() as u64 - 1);
-        let shares = self.capacity.budget.shares(Demand {
+        let mut shares = self.capacity.budget.shares(Demand {
             saved: self.tables.old_values.saved_size().map(|size| size as u64),
             receiving: self.strong.replicator.post.begun_size() as u64,
             // What the links hold beyond the windows of entries are mostly replies to the reads of followers that lag.
             unsent_replies: (unsent as u64).saturating_sub(windows),
             is_input_waiting,
         });
+        // The next leader runs the writes that wait.
+        shares.allowance.holds_writes |=
+            self.capacity.budget.members.is_too_small() && self.raft().leads().is_some();
         let (allowance, watch) = (shares.allowance, &mut self.capacity.watch);
         watch.is_on = allowance.holds_writes
             || allowance.holds_attempts

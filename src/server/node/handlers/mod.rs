@@ -25,6 +25,7 @@ mod end_of_turn;
 mod frames;
 mod leaderless;
 mod links;
+mod member_memory;
 mod membership;
 mod memory;
 mod numbering;

@@ -92,6 +92,8 @@ impl Node {
     pub(crate) fn update_service(&mut self) {
         self.peers.service = if self.cluster.fence_reason().is_some() {
             Service::Fenced
+        } else if self.capacity.budget.members.is_too_small() {
+            Service::TooSmall
         } else if self.cluster.is_leaving() {
             Service::Leaving
         } else if self.cluster.is_empty_learner() || self.peers.relays.load().0 > 0 {

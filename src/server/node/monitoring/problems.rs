@@ -29,6 +29,8 @@ pub(crate) enum Kind {
     ShardMemberDown,
     DiskStalled,
     MemberStalled,
+    MemoryTooSmall,
+    MemberTooSmall,
     DatabaseRefusals,
     ArchiveBehind,
     LeaderBusy,
@@ -55,7 +57,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 44] = [
+    pub(crate) const NAMES: [&str; 46] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -78,6 +80,8 @@ impl Kind {
         "shard_member_down",
         "disk_stalled",
         "member_stalled",
+        "memory_too_small",
+        "member_too_small",
         "database_refusals",
         "archive_behind",
         "leader_busy",
@@ -133,6 +137,7 @@ impl Kind {
             Self::FormerSourceUnfenced | Self::FormerSourceFenced => Some("promoted"),
             Self::FileRefused | Self::AclFileDiffers => Some("files"),
             Self::IndexBuilding | Self::IndexFailed => Some("indexes"),
+            Self::MemoryTooSmall | Self::MemberTooSmall => Some("memory"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull | Self::DiskStalled | Self::MemberStalled => {
                 Some("disk")
@@ -157,6 +162,7 @@ impl Kind {
                 | Self::ClockWrong
                 | Self::DiskFull
                 | Self::DiskStalled
+                | Self::MemoryTooSmall
                 | Self::MemoryFull
                 | Self::ShardDown
                 | Self::ShardBehind

@@ -9,6 +9,8 @@ const FENCED: &str = "NOREPLICAS this node may not have the data of its cluster,
     STATUS says why; nothing read or written";
 const LEAVING: &str =
     "NOREPLICAS this node is leaving the cluster, use another one; nothing read or written";
+const TOO_SMALL: &str = "NOREPLICAS this node has too little memory for the data of its cluster, use another one; \
+    STATUS has the sizes; nothing read or written";
 pub(crate) const NO_PEER_MET: &str = "NOREPLICAS this node is empty and has met no other member, so it can't \
     know who may do this; not written";
 const JOINING: &str =
@@ -23,6 +25,8 @@ pub(crate) enum Service {
     Leaving,
     /// The node is displaced, because it may not be the member that clients expect.
     Fenced,
+    /// The node's memory does not hold the data, so it has disconnected.
+    TooSmall,
 }
 
 impl Service {
@@ -44,6 +48,7 @@ impl Service {
             Self::Full | Self::Relayed => None,
             Self::Leaving => Some(LEAVING),
             Self::Fenced => Some(FENCED),
+            Self::TooSmall => Some(TOO_SMALL),
         }
     }
 }

@@ -14,6 +14,7 @@ use base::{
     record::NodeId,
 };
 use node::{
+    MemoryUsage,
     discovery::State,
     wire::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE},
 };
@@ -37,6 +38,33 @@ pub enum JoinResponse {
     Refused(String),
 }
 
+/// Asks `member` to add this node, unless `memory_limit`, the limit of this process, is too small for the cluster's
+/// data. A voter that has lost its disk is not refused: it starts, and reports the problem.
+pub fn ask_to_be_added(
+    member: &MemberAddress,
+    own: &MemberAddress,
+    memory_limit: u64,
+    mut tls: Option<&mut Tls>,
+) -> io::Result<JoinResponse> {
+    let mut response = Vec::new();
+    // A member of an earlier release closes the link after the first frame.
+    if let Err(error) = exchange(member, (own, false), tls.as_deref_mut(), 2, &mut response)
+        && response.is_empty()
+    {
+        return Err(error);
+    }
+    let mut frames = frames_of(&response);
+    if let Some(JoinResponse::Configuration { configuration, .. }) =
+        frames.next().and_then(read_response)
+        && let Some(usage) = frames.next().and_then(MemoryUsage::of_frame)
+        && !configuration.at(own).is_some_and(|listed| listed.is_voter)
+        && let Some(why) = usage.objection_to_join(memory_limit)
+    {
+        return Ok(JoinResponse::Refused(why));
+    }
+    send_join_request(member, own, true, tls)
+}
+
 /// Asks `member` for the cluster configuration. If `add` is set, the member also starts adding this node, whose address
 /// is `own`.
 pub fn send_join_request(
@@ -45,7 +73,23 @@ pub fn send_join_request(
     add: bool,
     tls: Option<&mut Tls>,
 ) -> io::Result<JoinResponse> {
-    let (mut stream, mut request, mut response) = (connect(member)?, vec![PEER_BYTE], Vec::new());
+    let mut response = Vec::new();
+    exchange(member, (own, add), tls, 1, &mut response)?;
+    frames_of(&response)
+        .next()
+        .and_then(read_response)
+        .ok_or_else(|| io::Error::other(NOT_A_MEMBER))
+}
+
+/// Sends a join request, and reads until `response` has `frames` frames, or the member has closed the link.
+fn exchange(
+    member: &MemberAddress,
+    (own, add): (&MemberAddress, bool),
+    tls: Option<&mut Tls>,
+    frames: usize,
+    response: &mut Vec<u8>,
+) -> io::Result<()> {
+    let (mut stream, mut request) = (connect(member)?, vec![PEER_BYTE]);
     Frame::Join { add, address: own.to_string().as_bytes() }.encode(&mut request);
     let tls = tls.map(|tls| Link::dial(tls, member).map(|link| (link, tls))).transpose();
     let mut tls = tls.map_err(|failed| io::Error::other(failed.0))?;
@@ -61,18 +105,36 @@ pub fn send_join_request(
         let count = stream.read(&mut buffer)?;
         match &mut tls {
             Some((link, tls)) if count > 0 => {
-                link.receive(tls, &buffer[..count], &mut response)
+                link.receive(tls, &buffer[..count], response)
                     .map_err(|failed| io::Error::other(failed.0))?;
             }
             Some(_) | None => response.extend_from_slice(&buffer[..count]),
         }
-        let response = match Frame::next(&response, HELLO_SIZE_MAX) {
-            FrameStep::Incomplete { .. } if count > 0 => continue,
-            FrameStep::Complete { frame, .. } => read_response(frame),
-            FrameStep::Incomplete { .. } | FrameStep::Broken(_) => None,
-        };
-        return response.ok_or_else(|| io::Error::other(NOT_A_MEMBER));
+        let is_pending = |step: FrameStep<'_>| matches!(step, FrameStep::Incomplete { .. });
+        if count == 0 || !steps_of(response).take(frames).any(is_pending) {
+            return Ok(());
+        }
     }
+}
+
+/// Returns the frames of a response, and then why there is no further one.
+fn steps_of(response: &[u8]) -> impl Iterator<Item = FrameStep<'_>> {
+    let mut rest = Some(response);
+    std::iter::from_fn(move || {
+        let bytes = rest.take()?;
+        let step = Frame::next(bytes, HELLO_SIZE_MAX);
+        if let FrameStep::Complete { consumed, .. } = step {
+            rest = Some(&bytes[consumed..]);
+        }
+        Some(step)
+    })
+}
+
+fn frames_of(response: &[u8]) -> impl Iterator<Item = Frame<'_>> {
+    steps_of(response).filter_map(|step| match step {
+        FrameStep::Complete { frame, .. } => Some(frame),
+        FrameStep::Incomplete { .. } | FrameStep::Broken(_) => None,
+    })
 }
 
 /// Asks `node` for its state and its configuration. The error says why there is no response.

@@ -1,0 +1,175 @@
+//! One member has less memory than the others, in a cluster that is a cache.
+//!
+//! The member must stay while the cluster goes by its limit. It then misses writes, and returns too small for them,
+//! which must cost no key. After a flush it must catch up. `World::bounds` checks its memory after every turn.
+
+use base::protocol::Protocol;
+use data::command::{
+    eviction::{Order, Policy},
+    parameters::Settings,
+};
+use node::{Measured, Node};
+
+use super::{
+    World,
+    net::{Owner, Segment},
+};
+use crate::{
+    case::{Burst, Grouping, LargeWrite},
+    dialect::bursts,
+    oracle::{Failure, Kind},
+};
+
+const ORACLE: &str = "small member";
+/// The other members have this many times the small limit.
+const LARGE_TIMES: u64 = 10;
+/// The small limit divided by this is the size of a value.
+const VALUE_PART: u64 = 150;
+/// The least time between two measurements.
+const MEASURE_MS: u64 = 100;
+const DB: u8 = 9;
+
+struct Run<'w, 'c> {
+    world: &'w mut World<'c>,
+    members: Vec<usize>,
+    small: usize,
+    /// The current limit of the member `small`, and that of the others.
+    small_limit: u64,
+    large_limit: u64,
+}
+
+/// Whether the cluster is one shard of at least three members that all run, with the rules for small members.
+pub(super) fn is_possible(world: &World<'_>) -> bool {
+    let (case, is_new) = (world.case, |id: usize, ahead| {
+        world.case.config.protocol(id, world.hosts[id].incarnation + ahead) >= Protocol(22)
+    });
+    let is_plain = case.cluster_size() == world.hosts.len()
+        && case.shards.is_none()
+        && case.config.core.len() == world.hosts.len();
+    let is_fit = |(id, node): (usize, &Node)| {
+        let configuration = node.members().configuration();
+        is_new(id, 0)
+            && is_new(id, 1)
+            && !configuration.is_changing()
+            && configuration.members.len() == world.members().count()
+    };
+    is_plain && world.members().count() >= 3 && world.members().all(is_fit)
+}
+
+/// `choice` selects the member, and `limit` is its limit.
+pub(super) fn run(world: &mut World<'_>, choice: usize, limit: u64) -> Result<(), Failure> {
+    let members = Vec::from_iter(world.members().map(|(id, _)| id));
+    let (small, large_limit) = (members[choice % members.len()], LARGE_TIMES * limit);
+    let run = &mut Run { world, members, small, small_limit: limit, large_limit };
+    let fill = |tag| {
+        let (write, grouping) = (LargeWrite::Set, Grouping::Pipeline);
+        let (size, count) = (limit / VALUE_PART, VALUE_PART * 3 / 2);
+        bursts::encode(&Burst { node: 0, db: DB, write, grouping, size, count }, tag)
+    };
+    let data_max = |node: &Node| node.settings().process_data_max;
+
+    run.wait("go by the smallest limit", |node| (1..limit).contains(&data_max(node)))?;
+    run.request(fill(0), "is too small for a full cache", |node| !node.is_too_small())?;
+
+    run.small_limit = large_limit;
+    run.wait("go by the raised limit", |node| data_max(node) > limit)?;
+    run.world.end_incarnation(small, true);
+    run.request(fill(1), "has a lower limit", |node| data_max(node) > limit)?;
+    if run.others().any(|node| node.databases().resident_bytes().0 < limit) {
+        // Some writes have failed, or a member lags.
+        run.world.start(small);
+        return Ok(());
+    }
+
+    run.small_limit = limit;
+    run.world.start(small);
+    let keeps_limit =
+        |node: &Node| data_max(node) > limit || node.settings().process_limit == limit;
+    run.request(fill(2), "goes by a member that is too small", keeps_limit)?;
+    run.wait("find itself too small", |node| node.is_too_small() || data_max(node) > limit)?;
+
+    let flush = bursts::encode_requests(&[format!("SELECT {DB}"), "FLUSHDB".to_owned()]);
+    run.request(flush, "", |_| true)?;
+    let Some(version) = run.others().map(|node| node.tables().version()).max() else {
+        return Ok(());
+    };
+    if run.others().any(|node| node.databases().resident_bytes().0 > limit / 2) {
+        return Ok(());
+    }
+    run.wait("catch up after the flush", |node| {
+        !node.is_too_small() && node.tables().version() >= version
+    })
+}
+
+impl Run<'_, '_> {
+    fn others(&self) -> impl Iterator<Item = &Node> {
+        self.members.iter().filter(|id| **id != self.small).filter_map(|id| self.world.node(*id))
+    }
+
+    /// Returns a running member for which `holds` is false.
+    fn exception(&self, holds: impl Fn(&Node) -> bool) -> Option<usize> {
+        self.members.iter().copied().find(|id| self.world.node(*id).is_some_and(|it| !holds(it)))
+    }
+
+    /// Tells each member its limit, and lets a round trip pass.
+    fn step(&mut self) -> Result<(), Failure> {
+        for &id in &self.members {
+            let limit = if id == self.small { self.small_limit } else { self.large_limit };
+            let (now, host) = (self.world.now(id), &mut self.world.hosts[id]);
+            let is_still = host.is_still();
+            let Some(node) = host.node.as_mut().filter(|_| !is_still) else { continue };
+            let policy = Policy { order: Some(Order::Random), volatile: false };
+            let caches = "0".parse().expect("it stands for all strong databases");
+            node.set_settings(Settings { policy, caches, ..*node.settings() });
+            let allowed_bytes = Some(limit);
+            node.handle_measured(now, Measured { allowed_bytes, ..Measured::default() });
+            self.world.turn(id);
+        }
+        self.world.advance(MEASURE_MS.max(2 * self.world.case.config.slowest_ms()))?;
+        let broken = self.world.broken.as_ref();
+        broken.map_or(Ok(()), |detail| Err(Failure::new(Kind::Safety, "process memory", detail)))
+    }
+
+    fn deadline_us(&self) -> u64 {
+        self.world.net.now_us + self.world.case.settle_ms() * 1000
+    }
+
+    /// Waits until `is_done` holds for all members.
+    fn wait(&mut self, what: &str, is_done: impl Fn(&Node) -> bool) -> Result<(), Failure> {
+        let until_us = self.deadline_us();
+        loop {
+            self.step()?;
+            let Some(id) = self.exception(&is_done) else { return Ok(()) };
+            if self.world.net.now_us > until_us {
+                return Err(Failure::new(
+                    Kind::Liveness,
+                    ORACLE,
+                    &format!("n{id} does not {what}"),
+                ));
+            }
+        }
+    }
+
+    /// Sends requests to a large member, and checks that `holds` is true for all members until they are answered.
+    fn request(
+        &mut self,
+        mut bytes: Vec<u8>,
+        otherwise: &str,
+        holds: impl Fn(&Node) -> bool,
+    ) -> Result<(), Failure> {
+        let large = self.members.iter().find(|id| **id != self.small);
+        let caller = large.and_then(|id| self.world.call_any(*id, Owner::Nobody));
+        let Some((_, end, _)) = caller else { return Ok(()) };
+        bytes.extend(bursts::encode_requests(&["PING".to_owned()]));
+        self.world.net.transmit(end, Segment::Bytes(bytes));
+        let (until_us, mut replies) = (self.deadline_us(), Vec::new());
+        while !replies.ends_with(b"+PONG\r\n") && self.world.net.now_us <= until_us {
+            self.step()?;
+            replies.extend(self.world.net.read(end, usize::MAX));
+            if let Some(id) = self.exception(&holds) {
+                return Err(Failure::new(Kind::Safety, ORACLE, &format!("n{id} {otherwise}")));
+            }
+        }
+        self.step()
+    }
+}

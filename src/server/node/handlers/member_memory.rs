@@ -1,0 +1,119 @@
+//! Keeps a member that is too small for the data apart from its cluster (`docs/internals/memory.md`).
+//!
+//! This module owns no state; `capacity/members` decides. Such a member has no link, as in a partition. It still dials
+//! and is dialed, and each of these attempts ends after a report, from which both sides learn when it fits again.
+
+use crate::{
+    LinkId, Node,
+    capacity::{
+        counted,
+        members::{DataSize, Own, Usage},
+    },
+    wire::Frame,
+};
+use base::{
+    probe::{Mutant, planted},
+    protocol::Protocol,
+    record::NodeId,
+    time::{Millis, Now},
+};
+
+/// The first protocol with [`Frame::MemoryUsage`].
+const PROTOCOL: Protocol = Protocol(22);
+/// A leader that is too small has this many election timeouts to hand over.
+const HANDOVER_TIMEOUTS: u64 = 2;
+
+pub(super) fn judge(node: &mut Node) {
+    let is_earlier = |peer| node.cluster.protocol_of(peer).is_some_and(|it| it < PROTOCOL);
+    let own = Own {
+        id: node.members.me(),
+        limit: node.capacity.budget.limit(),
+        data: data_size(node),
+        quorums: node.peers.quorums,
+        has_earlier_release: node.cluster.own_protocol() < PROTOCOL
+            || node.members.peers().any(is_earlier),
+    };
+    let members = &mut node.capacity.budget.members;
+    members.judge(own);
+    node.capacity.watch.is_on |= members.has_changed || members.needs_snapshot;
+}
+
+/// Acts on the verdicts, at the end of a turn.
+pub(super) fn follow_verdicts(node: &mut Node, now: Now) {
+    let members = &mut node.capacity.budget.members;
+    if std::mem::take(&mut members.needs_snapshot) && !planted(Mutant::ReplaysBeyondLimit) {
+        node.strong.replicator.log.give_up_replay();
+    }
+    if std::mem::take(&mut members.has_changed) {
+        let until = now.mono + Millis(HANDOVER_TIMEOUTS * node.setup.timing.silence.0);
+        members.leads_until = members.is_too_small().then(|| members.leads_until.unwrap_or(until));
+        node.update_service();
+        report(node);
+    }
+    let Some(until) = node.capacity.budget.members.leads_until else { return };
+    if node.raft().leads().is_none() || until <= now.mono {
+        node.capacity.budget.members.leads_until = None;
+        if !planted(Mutant::TooSmallMemberStays) {
+            node.close_all(now, Vec::from_iter(node.peers.links()));
+        }
+    }
+}
+
+/// Sends this node's usage to the peers in reach.
+pub(super) fn report(node: &mut Node) {
+    node.capacity.budget.members.expire_usages(node.monitoring.observer.turn_at());
+    for id in node.peers.in_reach().iter(node.peers.ids) {
+        if let (Some(usage), Some(peer)) = (usage_for(node, id), node.peers.get_mut(id)) {
+            peer.ask(&usage.frame());
+        }
+    }
+}
+
+/// Sends this node's usage to a caller, before the welcome. Returns false if the link ends with that.
+pub(super) fn introduce(node: &mut Node, link: LinkId, to: NodeId) -> bool {
+    // The caller's hello may have shown another release.
+    node.follow_data_limit();
+    if let Some(usage) = usage_for(node, to) {
+        node.links.send(link, &usage.frame());
+    }
+    let is_apart = node.capacity.budget.members.keeps_apart_from(to);
+    if is_apart {
+        node.links.close_when_written(link);
+    }
+    !is_apart
+}
+
+/// Tells a node that asks to join how much data it must hold. It is never more than the members are meant to hold.
+pub(super) fn introduce_to_joiner(node: &mut Node, link: LinkId) {
+    let budget = &node.capacity.budget;
+    if node.cluster.own_protocol() >= PROTOCOL && !budget.members.is_too_small() {
+        let (mut data, data_max) = (data_size(node), budget.data_max());
+        data.bytes = if data_max == 0 { data.bytes } else { data.bytes.min(data_max) };
+        node.links.send(link, &Usage { limit: budget.limit(), data, ..Usage::default() }.frame());
+    }
+}
+
+pub(super) fn on_usage(node: &mut Node, now: Now, from: NodeId, frame: Frame<'_>) {
+    if let Some(usage) = Usage::of_frame(frame) {
+        node.capacity.budget.members.on_usage(now.mono, from, usage);
+        node.follow_data_limit();
+    }
+}
+
+/// Returns what to tell a peer, or `None` if it would not understand it, or no member is known to have a limit.
+fn usage_for(node: &Node, peer: NodeId) -> Option<Usage> {
+    let (limit, members) = (node.capacity.budget.limit(), &node.capacity.budget.members);
+    let shared = node.cluster.protocol_of(peer).min(Some(node.cluster.own_protocol()));
+    (shared >= Some(PROTOCOL) && (limit > 0 || members.has_limits())).then(|| Usage {
+        limit,
+        data: data_size(node),
+        is_too_small: members.is_too_small(),
+        is_receiver_too_small: members.is_peer_too_small(peer),
+    })
+}
+
+fn data_size(node: &Node) -> DataSize {
+    let log = node.strong.log();
+    let size = DataSize { index: log.committed().index.0, bytes: counted(node.databases()) };
+    if log.is_whole() { size } else { DataSize::default() }
+}
