@@ -8,7 +8,7 @@ use crate::{stage::Stage, three::holds_but_not_with};
 
 /// This limit holds 116 of the values that [`Members::write`] writes.
 const SMALL: u64 = 4_000_000;
-const LARGE: u64 = 10 * SMALL;
+const LARGE: u64 = 100 * SMALL;
 const VALUE_SIZE: usize = 20_000;
 /// The time between two measurements, as in the reactor.
 const MEASURE_MS: u64 = 250;

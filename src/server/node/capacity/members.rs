@@ -234,12 +234,12 @@ impl MemberMemory {
         self.needs_snapshot |= has_grown && !is_over && exceeds(own.data.bytes, own.limit, false);
     }
 
-    /// Whether a quorum has room for more data than a process with this limit. A member that has reported no limit is
-    /// taken to have none.
+    /// Whether a quorum has larger shares than a process with this limit, by more than [`ENTERING_PART`] allows. A
+    /// member that has reported no limit is taken to have none.
     fn is_outvoted(&self, limit: u64, own: Own) -> bool {
         let limits = self.peers.iter().map(|(id, peer)| (*id, peer.report.limit));
         let limits = limits.chain([(own.id, own.limit)]);
-        let no_larger = limits.filter(|(_, other)| share_of(*other) <= share_of(limit));
+        let no_larger = limits.filter(|(_, other)| !exceeds(share_of(*other), limit, true));
         let larger = own.quorums.voters().without(no_larger.map(|(id, _)| id).collect());
         let is_any_enough = planted(Mutant::GoesByLargestMember) && larger.count() > 0;
         (own.quorums.is_met(larger) || is_any_enough) && !own.has_earlier_release
@@ -307,6 +307,7 @@ mod tests {
             (&[0, 0, 64], &[2]),
             (&[64, 64, 1024], &[]),
             (&[128, 64, 1024], &[1]),
+            (&[64, 65, 66], &[]),
             (&[64, 64, 1024, 1024], &[]),
             (&[64, 128, 1024, 1024, 1024], &[0, 1]),
         ] {
