@@ -163,7 +163,8 @@ impl Process {
         self.memory_figure("VmRSS:")
     }
 
-    fn memory_figure(&self, name: &str) -> u64 {
+    /// Returns a size in the status file of the process, in bytes.
+    pub(crate) fn memory_figure(&self, name: &str) -> u64 {
         let status = self.proc_file("status");
         let line = status.lines().find(|line| line.starts_with(name)).expect("such a line");
         let kib = line.split_whitespace().nth(1).expect("a number of KiB");

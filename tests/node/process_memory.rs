@@ -2,7 +2,10 @@
 
 use std::cell::Cell;
 
-use base::probe::{Mutant, plant};
+use base::{
+    probe::{Mutant, plant},
+    time::Millis,
+};
 use data::command::parameters::Settings;
 use node::Measured;
 
@@ -270,6 +273,71 @@ fn writes_wait_for_a_checkpoint_that_holds_many_old_values() {
         });
         assert!(right < HELD_MAX && wrong > LIMIT, "{right} {wrong}");
     }
+}
+
+fn set_limit(stage: &mut Stage, id: usize, limit: u64) {
+    let (node, now) = stage.cluster.drive(id).expect("the node is up");
+    node.handle_measured(now, Measured { allowed_bytes: Some(limit), ..Measured::default() });
+    stage.cluster.wake(id);
+}
+
+#[test]
+fn a_checkpoint_replaces_files_that_exceed_a_lowered_limit() {
+    let stage = &mut with_limits(&[10 * LIMIT]);
+    assert_eq!(fill(stage, 0, 170), 170);
+    let keys = String::from_iter((0..60).map(|key| format!(" {key}")));
+    assert_eq!(stage.ask(0, &format!("DEL{keys}")), ":60");
+    for (limit, is_replaced) in [(2 * LIMIT, false), (LIMIT, true)] {
+        set_limit(stage, 0, limit);
+        stage.run(500);
+        assert_eq!(stage.cluster.files_size(0) < 120 * 20_000, is_replaced, "{limit}");
+    }
+}
+
+/// The process needs more than its ledger shows, so only the measurement tells that the snapshot does not fit.
+#[test]
+fn a_snapshot_that_does_not_fit_is_refused_until_the_limit_rises() {
+    let (right, wrong) = without_and_with(Mutant::LoadsEverySnapshot, || {
+        let stage = &mut with_limits(&[LIMIT; 3]);
+        let [small, other] = stage.followers(0);
+        stage.cluster.crash(small);
+        assert_eq!(fill(stage, other, 110), 110);
+        stage.ask(stage.leader(0), "BGSAVE");
+        stage.run(200);
+        stage.cluster.start(small);
+        set_limit(stage, small, LIMIT);
+        let (files_size, mut most) = (stage.cluster.files_size(small), 0);
+        for _ in 0..3000 {
+            loop {
+                let (node, now) = stage.cluster.drive(small).expect("the node is up");
+                most = most.max(2 * node.memory_held());
+                node.handle_resident(now, 2 * node.memory_held());
+                if !(stage.cluster.deliver() | stage.cluster.run_due()) {
+                    break;
+                }
+            }
+            // Nothing arrives between two measurements.
+            (0..3).for_each(|from| stage.cluster.stall(from, small));
+            stage.cluster.advance(Millis(1));
+            stage.cluster.heal();
+        }
+        if most > LIMIT + LIMIT / 20 {
+            return most;
+        }
+        assert!(stage.cluster.files_size(small) < files_size + 20_000);
+        let client = stage.send(small, "STATUS");
+        let status = stage.heard_in_full(client);
+        assert!(status.contains("snapshot does not fit in memory: with "), "{status}");
+        assert_eq!(stage.ask(other, "DBSIZE"), ":114");
+        set_limit(stage, small, 2 * LIMIT);
+        let has_all = |stage: &Stage| {
+            let node = stage.cluster.node(small).expect("the node is up");
+            node.tables().keys.totals().keys == 114 && stage.cluster.files_size(small) > 2_000_000
+        };
+        assert!(stage.run_until(10_000, has_all));
+        most
+    });
+    assert!(right <= LIMIT + LIMIT / 20 && wrong > right, "{right} {wrong}");
 }
 
 #[test]

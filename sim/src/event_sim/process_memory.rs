@@ -1,7 +1,9 @@
 //! A crowd of clients whose requests and replies need several times the memory of a node's process. The oracle is in
-//! `World::bounds`: after every turn it compares the bytes that the node holds with that limit.
+//! `World::bounds`: after every turn it compares the bytes that the node holds with that limit. Copies of the
+//! disks are also replayed, as at a start, with the same comparison after every entry.
 
-use node::Measured;
+use log::{Entry, Home, Mode};
+use node::{Measured, Node, Replaying};
 
 use super::{
     World,
@@ -10,6 +12,7 @@ use super::{
 use crate::{
     case::{Burst, LargeWrite, Oversized},
     dialect::bursts,
+    node_config::member_config,
     oracle::{Failure, Kind},
 };
 
@@ -30,6 +33,11 @@ pub(super) fn crowd_processes(world: &mut World<'_>, oversized: &Oversized) -> R
             world.turn(id);
         }
     }
+    // The other disks have what was written before there was a limit.
+    let fitting = Vec::from_iter((0..world.hosts.len()).filter(|id| {
+        let is_limited = world.node(*id).is_some_and(|node| node.settings().process_limit > 0);
+        is_limited && check_start(world, *id, limit).is_ok()
+    }));
     let step_ms = 2 * world.case.config.slowest_ms() + 5;
     let (mut rests, mut readers) = (Vec::new(), Vec::new());
     for (tag, burst) in oversized.bursts.iter().enumerate() {
@@ -53,6 +61,7 @@ pub(super) fn crowd_processes(world: &mut World<'_>, oversized: &Oversized) -> R
             world.kill_leaders();
         }
         if round % 4 == 1 {
+            fitting.iter().try_for_each(|id| check_start(world, *id, limit))?;
             let nodes = world.hosts.iter_mut().flat_map(|host| &mut host.node);
             nodes.for_each(|node| node.suggest_checkpoint());
         }
@@ -61,4 +70,29 @@ pub(super) fn crowd_processes(world: &mut World<'_>, oversized: &Oversized) -> R
     }
     let broken = world.broken.as_ref();
     broken.map_or(Ok(()), |detail| Err(Failure::new(Kind::Safety, "process memory", detail)))
+}
+
+/// Checks that a node could start from what its disk has now, within the limit under which it runs.
+fn check_start(world: &World<'_>, id: usize, limit: u64) -> Result<(), Failure> {
+    let Some(running) = world.node(id) else { return Ok(()) };
+    let (now, config) =
+        (world.now(id), member_config(world.case, id, running.members().clone(), 0));
+    let (home, mut node) = (Home::of(&config.members, config.slots), Node::new(config, now));
+    let (mut medium, mut replaying) =
+        (world.hosts[id].drive.medium.clone(), Replaying::new(&mut node, limit));
+    medium.set_fault(None);
+    let (mut most, mut is_refused) = (0, false);
+    let mut replay = |entry: Entry<'_>| {
+        replaying.take(entry);
+        most = most.max(replaying.memory_held());
+        is_refused |= replaying.overflow(0).is_some();
+    };
+    // Other oracles decide whether the disk may be damaged.
+    let _ =
+        memory_disk::open(&mut medium, &home, now.wall_ms, &Mode::Normal, &mut replay, &mut |_| {});
+    if most > limit || is_refused {
+        let detail = format!("a start of n{id} would hold {most} B in a process of {limit} B");
+        return Err(Failure::new(Kind::Safety, "process memory", &detail));
+    }
+    Ok(())
 }

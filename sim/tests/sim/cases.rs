@@ -386,6 +386,7 @@ const BUGS_AND_ORACLES: &[(Mutant, &str)] = &[
     (Mutant::KeepsOversizedWrite, "room"),
     (Mutant::AdmitsEveryRequest, "process memory"),
     (Mutant::KeepsSlowReaders, "process memory"),
+    (Mutant::KeepsReplayedEntries, "process memory"),
     (Mutant::IgnoresOtherWriters, "room"),
     (Mutant::StallUnnoticed, "health"),
     (Mutant::HidesFieldAlone, "linear"),

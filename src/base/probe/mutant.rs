@@ -330,6 +330,10 @@ named! {
         KeepsEveryOldValue => "keeps_every_old_value",
         /// P4: clients that don't read stay connected although the process is short of memory.
         KeepsSlowReaders => "keeps_slow_readers",
+        /// The replay at a start keeps its entries in memory, whatever the limit of the process.
+        KeepsReplayedEntries => "keeps_replayed_entries",
+        /// A member goes on loading a snapshot that does not fit in its process.
+        LoadsEverySnapshot => "loads_every_snapshot",
         /// A dump has only the keys of the first slot.
         DumpLacksKeys => "dump_lacks_keys",
         /// An append-only file stays after a write that it lacks.

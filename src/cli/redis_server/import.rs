@@ -6,12 +6,16 @@
 
 use std::{fs, io, path::Path, sync::Arc};
 
-use base::{limits::Timing, members::Members, time::Millis};
+use base::{limits::Timing, members::Members, record::Db, time::Millis};
 use client::ConnectOptions;
-use migration::{Loaded, RedisFiles};
+use data::command::{eviction::Policy, parameters::Settings};
+use migration::{ImportMemory, Loaded, RedisFiles};
 use node::StrongDatabases;
 use os::{AccessOptions, DataOptions, Directory, Listeners, Reactor, config::Fsync, links_max};
-use tool::{Failure, output::now_ms};
+use tool::{
+    Failure,
+    output::{now_ms, size},
+};
 use tracing::{info, info_span, warn};
 
 use super::{storage::is_data, translation::DEFAULT_PORT};
@@ -24,12 +28,25 @@ const REPLACED: &str = "replaced";
 pub(super) fn into_node(
     files: &RedisFiles,
     source: &Path,
+    settings: &Settings,
     reactor: &mut Reactor,
 ) -> Result<(), Failure> {
-    let load = |own| files.load(source, ConnectOptions::with_connector(Arc::new(Own(own))));
-    let Loaded { keys, commands, warnings } =
+    let limit = os::process_limit(settings.process_max).unwrap_or(u64::MAX);
+    let policy = if settings.caches.has(Db::STRONG) { settings.policy } else { Policy::NONE };
+    let memory =
+        ImportMemory { limit, left_of: os::memory_left, policy, memory_max: settings.memory_max };
+    let load = |own| files.load(source, ConnectOptions::with_connector(Arc::new(Own(own))), memory);
+    let Loaded { keys, evicted, commands, warnings } =
         reactor.load(load)?.map_err(|failure| failure.and("nothing was imported"))?;
     warnings.iter().for_each(|text| warn!("{text}"));
+    if evicted > 0 {
+        warn!(
+            "evicted {evicted} keys of the {keys} in {}, because they don't fit in a process of {} \
+             (maxmemory-policy {policy})",
+            source.display(),
+            size(limit)
+        );
+    }
     info!(keys, commands, "loaded {}", source.display());
     Ok(())
 }
@@ -37,6 +54,7 @@ pub(super) fn into_node(
 pub(super) fn into_directory(
     files: &RedisFiles,
     source: &Path,
+    settings: &Settings,
     data: &Path,
 ) -> Result<(), Failure> {
     info!("importing {}", source.display());
@@ -44,8 +62,8 @@ pub(super) fn into_directory(
     let (running, complete) = (staging.join("running"), staging.join("complete"));
     let import = || {
         info_span!("import").in_scope(|| {
-            let mut reactor = private_node(&running)?;
-            let loaded = into_node(files, source, &mut reactor);
+            let mut reactor = private_node(&running, settings.process_max)?;
+            let loaded = into_node(files, source, settings, &mut reactor);
             reactor.stopper().stop();
             reactor.run()?;
             loaded
@@ -98,7 +116,7 @@ fn move_data(from: &Path, to: &Path) -> io::Result<()> {
     os::sync_directory(from)
 }
 
-fn private_node(path: &Path) -> Result<Reactor, Failure> {
+fn private_node(path: &Path, process_max: u64) -> Result<Reactor, Failure> {
     let listeners = Listeners::bind_only(DEFAULT_PORT, &[])?;
     let data = DataOptions {
         path: path.to_owned(),
@@ -110,6 +128,7 @@ fn private_node(path: &Path) -> Result<Reactor, Failure> {
         repair: false,
         disaster_start: false,
         strong_databases: StrongDatabases::All,
+        process_max,
     };
     let (members, access) = (Members::single(DEFAULT_PORT), AccessOptions::default());
     Ok(Reactor::new(listeners, members, links_max(1), Timing::DEFAULT, access, &data, &mut |_| {})?)

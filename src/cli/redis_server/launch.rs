@@ -3,6 +3,7 @@
 use std::process;
 
 use base::record::Version;
+use data::command::{eviction::Policy, parameters::Settings};
 use node::Dumped;
 use os::{Configuration, Reactor};
 use tool::{Failure, output::print};
@@ -33,6 +34,8 @@ pub(super) struct Launch {
     pid_file: Option<PidFile>,
     input: Input,
     plan: Translation,
+    /// The limits on memory and the eviction policy, for an import.
+    settings: Settings,
     /// Whether an empty node gets its data from a cluster or an archive.
     is_filled_otherwise: bool,
     /// The kind of file that this start has imported.
@@ -53,7 +56,12 @@ impl Launch {
             (true, false) => "tcp",
             (true, true) => "tls",
         };
+        let mut settings = loaded.parameters();
+        if !plan.is_single {
+            settings.policy = Policy::NONE;
+        }
         Self {
+            settings,
             storage,
             pid_file: None,
             input,
@@ -87,7 +95,7 @@ impl Launch {
                  have newer data. Move it away, or start this node alone and let the others join it"
             )));
         }
-        import::into_directory(files, &source.path, data)?;
+        import::into_directory(files, &source.path, &self.settings, data)?;
         self.imported = Some(source.kind);
         record.contents.keeps_users_with = None;
         record.store().map_err(|error| Failure::disk("write to", data.display(), &error))
@@ -97,7 +105,7 @@ impl Launch {
         let files = self.plan.files.clone();
         let Some(mut record) = self.storage.as_mut().and_then(|it| it.record.take()) else {
             if let Some(source) = files.find_snapshot() {
-                import::into_node(&files, &source, reactor)?;
+                import::into_node(&files, &source, &self.settings, reactor)?;
             }
             let dumped = Dumped { snapshot: reactor.version(), append_only: None };
             let files = DumpFiles::new(files, None, &process::id().to_string());

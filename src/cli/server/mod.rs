@@ -113,6 +113,7 @@ fn serve(
     let (from_flags, mut options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());
     options.keeps_nothing = network.redis.refusals.persistence;
+    options.process_max = loaded.parameters().process_max;
     let membership = MembershipOptions {
         from_flags,
         join: &node.join,

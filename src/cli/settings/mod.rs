@@ -22,6 +22,7 @@ use clap::{
     error::{ContextKind, ErrorKind},
     parser::ValueSource,
 };
+use data::command::parameters::Settings;
 use migration::redis_names;
 use tool::Failure;
 
@@ -30,6 +31,7 @@ use super::{
     config_file::{is_login_variable, switch_value, variable},
     paths,
 };
+use flags::parameters::{DEFAULTS, spec_of};
 pub(super) use reload::LiveSettings;
 pub(super) use setting::is_switch;
 use setting::{ARCHIVE, CONFIG, Origin, PORT, Setting, is_for_one_start, name_of, names_of};
@@ -132,6 +134,18 @@ impl LoadedSettings {
     /// Whether a flag, a variable, the file or a preset has given this setting a value, or turned this switch on.
     pub(super) fn is_set(&self, name: &str) -> bool {
         is_set(&self.all, name)
+    }
+
+    /// Returns the settings that CONFIG SET can change, for what runs before the node has got them.
+    pub(super) fn parameters(&self) -> Settings {
+        let mut settings = DEFAULTS;
+        for Setting { name, value, .. } in &self.all {
+            if let Some(spec) = spec_of(name) {
+                // The flags have been checked, and only the number of clients can still be refused.
+                let _ = spec.set_from_flag(&mut settings, &value.to_string_lossy());
+            }
+        }
+        settings
     }
 
     /// Warns of variables that look like misspelled settings. Other unknown variables are ignored, because other

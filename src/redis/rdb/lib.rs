@@ -101,6 +101,8 @@ pub struct Reader<R> {
     pub is_importing_slots: bool,
     /// The database that the replication stream has selected where it continues after this snapshot.
     pub stream_db: u64,
+    /// A value that takes more bytes in memory is skipped as [`Unfit::TooLarge`].
+    value_size_max: u64,
     /// Whether other bytes follow the file, which must be left unread.
     is_transfer: bool,
 }
@@ -126,6 +128,7 @@ impl<R: BufRead> Reader<R> {
             is_aof_base: false,
             is_importing_slots: false,
             stream_db: 0,
+            value_size_max: u64::MAX,
             is_transfer: false,
         })
     }
@@ -182,7 +185,9 @@ impl<R: BufRead> Reader<R> {
     fn key(&mut self, code: u8, expires_at_ms: Option<u64>) -> io::Result<Key<'_>> {
         let is_known = decode::is_known(code, self.valkey);
         let fits = is_known && self.input.string(KEY_SIZE_MAX, &mut self.name)?;
-        let Some(content) = decode::value(&mut self.input, (code, self.valkey), u64::MAX)? else {
+        let Some(content) =
+            decode::value(&mut self.input, (code, self.valkey), self.value_size_max)?
+        else {
             let why = self.why_newer().unwrap_or_else(|| {
                 "is damaged, or from a server with types that quorate does not know".to_owned()
             });
@@ -255,6 +260,11 @@ impl<'a> Transfer<'a> {
     #[inline(never)]
     pub fn new(bytes: &'a mut dyn BufRead) -> io::Result<Self> {
         Ok(Self(Reader { is_transfer: true, ..Reader::new(bytes)? }))
+    }
+
+    /// Makes the further values that take more than `size` bytes in memory [`Unfit::TooLarge`].
+    pub const fn set_value_size_max(&mut self, size: u64) {
+        self.0.value_size_max = size;
     }
 
     /// See [`Reader::next_key`].

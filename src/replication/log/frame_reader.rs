@@ -13,6 +13,8 @@ use super::{
 
 /// Bytes read at once: enough to make system calls cheap compared with the checksum.
 const CHUNK: usize = 256 * 1024;
+/// The window shrinks if it is this many times larger than needed, because the data of later frames may need its memory.
+const SPARE_FACTOR: usize = 8;
 /// A search may checksum this many bytes plus twice the size of the file.
 const BUDGET_MIN: u64 = 1024 * 1024;
 
@@ -130,7 +132,13 @@ impl<F> FrameReader<F> {
         }
         self.base = at;
         let kept = self.window.len();
-        self.window.resize(len.max(CHUNK).min(left), 0);
+        let size = len.max(CHUNK).min(left);
+        if self.window.capacity() / SPARE_FACTOR > size.max(CHUNK) {
+            self.window.shrink_to(size);
+        }
+        // A window that doubled would take twice the memory of its largest frame.
+        self.window.reserve_exact(size.saturating_sub(kept));
+        self.window.resize(size, 0);
         let space = self.window.get_mut(kept..).unwrap_or_default();
         let read = disk.read(&self.file, at.saturating_add(kept as u64), space)?;
         self.window.truncate(kept + read);

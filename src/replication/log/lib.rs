@@ -76,7 +76,7 @@ pub use identity::{
 pub use incarnations::{Incarnations, Shortfall, incarnation_after};
 pub use listing::{Listing, Origin, ReadError};
 pub use loss::{ended, lacks_log};
-pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open};
+pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open, open_while};
 pub use scan::{Cut, Fault, Finding, Progress};
 pub use scrub::{Scrubbed, Scrubber};
 pub use tail::Tail;

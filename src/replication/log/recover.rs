@@ -127,6 +127,8 @@ pub enum OpenError {
     Empty,
     /// The files belong to another node, or have another format. A repair does not help.
     Refused(Finding),
+    /// The caller of [`open_while`] has stopped the replay.
+    Stopped,
 }
 
 impl fmt::Display for OpenError {
@@ -164,6 +166,7 @@ impl fmt::Display for OpenError {
                 ),
                 _ => finding.fmt(f),
             },
+            Self::Stopped => write!(f, "its replay was stopped"),
         }
     }
 }
@@ -183,11 +186,25 @@ impl From<DiskError> for OpenError {
 /// incarnation may have acknowledged more than the directory contains.
 pub fn open<D: Disk>(
     disk: &mut D,
+    who: (&Home, &RunInfo),
+    wall_ms: u64,
+    mode: &Mode,
+    replay: &mut dyn FnMut(Entry<'_>),
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Opened<D>, OpenError> {
+    open_while(disk, who, wall_ms, mode, replay, progress, &|| true)
+}
+
+/// Like [`open`], but asks `goes_on` before each frame and at the end. If that returns false, no file has changed,
+/// except by a repair.
+pub fn open_while<D: Disk>(
+    disk: &mut D,
     (home, run_info): (&Home, &RunInfo),
     wall_ms: u64,
     mode: &Mode,
     replay: &mut dyn FnMut(Entry<'_>),
     progress: &mut dyn FnMut(Progress),
+    goes_on: &dyn Fn() -> bool,
 ) -> Result<Opened<D>, OpenError> {
     let names = disk.names()?;
     let found = identify(disk, home, &names)?;
@@ -199,9 +216,6 @@ pub fn open<D: Disk>(
     }
     let mut identity = next_incarnation(&found, home, run_info, wall_ms);
     let Identity { incarnation, directory_id, begun, .. } = identity;
-    for name in names.iter().filter(|name| [UNFINISHED, UNFINISHED_IDENTITY].contains(&&name[..])) {
-        disk.remove(name)?;
-    }
     let salvaged = match mode {
         Mode::Normal => None,
         Mode::Repair { suffix } => repair(disk, &found, &mut identity, suffix)?,
@@ -213,8 +227,15 @@ pub fn open<D: Disk>(
         replay(entry);
         Ok(())
     };
-    let scan = Scan::run(disk, home.owner(), &mut files, &mut visit, progress)?;
+    let scan =
+        Scan::run_while(disk, home.owner(), &mut files, &mut visit, progress, &|_| goes_on())?;
+    if !goes_on() {
+        return Err(OpenError::Stopped);
+    }
     require_intact(&scan)?;
+    if *mode == Mode::Normal {
+        remove_unfinished(disk, &names)?;
+    }
     if let (Found::Mine(last), Mode::Normal, false) = (&found, mode, run_info.disaster)
         && let Some(shorter) = scan.missing_end(last.ended)
     {
@@ -250,6 +271,12 @@ pub fn open<D: Disk>(
     };
     let appender = Appender::new(home.owner(), (directory_id, incarnation), scan.next.previous());
     Ok(Opened { incarnation, directory_id, appender, next: scan.next, report })
+}
+
+/// Removes the files that a crash has left half written.
+fn remove_unfinished<D: Disk>(disk: &mut D, names: &[String]) -> Result<(), DiskError> {
+    let is_unfinished = |name: &&String| [UNFINISHED, UNFINISHED_IDENTITY].contains(&&name[..]);
+    names.iter().filter(is_unfinished).try_for_each(|name| disk.remove(name))
 }
 
 fn require_intact(scan: &Scan) -> Result<(), OpenError> {
@@ -423,6 +450,7 @@ fn repair<D: Disk>(
 ) -> Result<Option<Salvaged>, OpenError> {
     let owner = identity.home.owner();
     let names = disk.names()?;
+    remove_unfinished(disk, &names)?;
     let mut files = Files::of(&names, false);
     let nothing = &mut |_: &mut D, _: Entry<'_>| Ok(());
     let scan = Scan::run(disk, owner, &mut files, nothing, &mut |_| {})?;

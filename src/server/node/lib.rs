@@ -2,7 +2,7 @@
 //! handling of operator requests. It knows nothing of the operating system: it has no socket, file or thread, and reads
 //! the time only through its driver.
 //!
-//! A driver replays the log (`recover`, `recovered`), then reports events (`handle_*`) in turns. [`turn::finish_turn`]
+//! A driver replays the log ([`Replaying`], `recovered`), then reports events (`handle_*`) in turns. [`turn::finish_turn`]
 //! ends each turn: it collects bytes for links, batches for the log and [`Action`]s. The same inputs in the same order
 //! always give the same outputs.
 //!
@@ -41,7 +41,10 @@
 pub use crate::{
     accounts::acl_file::AclTask,
     busy::{Busy, Interrupt, Task},
-    capacity::disk::{Fullness, Space},
+    capacity::{
+        disk::{Fullness, Space},
+        loading::Overflow,
+    },
     checkpoint::CheckpointPart,
     claims::Claims,
     commands::Loading,
@@ -51,6 +54,7 @@ pub use crate::{
         Proof, Refusals, SentinelOptions, UnixSocketOptions,
     },
     dump::{DumpPart, DumpTargets, Dumped},
+    handlers::loading::Replaying,
     monitoring::{
         expiry::{CertificateEnds, expiry_warning},
         histogram::Histogram,

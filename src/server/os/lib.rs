@@ -52,7 +52,8 @@ pub use startup::{
     access::AccessOptions,
     archived::{Admission, ArchiveReader},
     idle::idle_while,
-    recovery::{DataOptions, NodeError, Recovered, Recovering},
+    recovery::{DataOptions, NodeError, Recovered, Recovering, process_limit},
+    replay::memory_left,
     waiting::Waiting,
 };
 pub use system::{create_unnamed, link_unnamed, mount_namespace, set_process_name};

@@ -62,7 +62,7 @@ use base::{
     slot::SLOTS,
     time::{Instant, Millis, Now},
 };
-use data::messages::Events as KeyspaceEvents;
+use data::{command::parameters::Settings, messages::Events as KeyspaceEvents};
 use node::{
     Dumped, Measured, Node, NodeConfig, Origin, Proof,
     turn::{Transport as _, finish_turn},
@@ -177,6 +177,7 @@ impl Reactor {
         let blank = BlankNode { node: &mut node, renew: &renew };
         let (disk, recovered) =
             open_data(blank, (options, &members), early_clients, (clock, &stopper), report)?;
+        node.set_settings(Settings { process_max: options.process_max, ..*node.settings() });
         options.archive.iter().for_each(|root| node.name_archive(&root.to_string_lossy()));
         sockets.set_members(node.members());
         let keepalive = Keepalive::start(clock, timing, &stopper)?;
@@ -228,10 +229,7 @@ impl Reactor {
     }
 
     /// Changes the settings of a node that has no [`Configuration`].
-    pub fn change_settings(
-        &mut self,
-        change: impl FnOnce(&mut data::command::parameters::Settings),
-    ) {
+    pub fn change_settings(&mut self, change: impl FnOnce(&mut Settings)) {
         let mut settings = *self.node.settings();
         change(&mut settings);
         self.node.set_settings(settings);
@@ -802,6 +800,7 @@ mod tests {
             repair: false,
             disaster_start: false,
             strong_databases: node::StrongDatabases::Default,
+            process_max: 0,
         };
         let members = Members::single(port);
         let (timing, access) = (Timing::DEFAULT, AccessOptions::default());

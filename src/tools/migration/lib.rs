@@ -32,6 +32,7 @@ pub use cut_over::CutOverOptions;
 pub use follow::{
     Observer,
     files::{Loaded, RedisFiles},
+    files_target::ImportMemory,
     source::SentinelAccess,
 };
 pub use import::Import;

@@ -65,6 +65,7 @@ impl Failure {
             ) => 3.into(),
             Self::Node(
                 NodeError::Data { .. }
+                | NodeError::Memory { .. }
                 | NodeError::Tls(_)
                 | NodeError::Restore(_)
                 | NodeError::Incompatible { .. },

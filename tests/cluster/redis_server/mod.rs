@@ -2,6 +2,8 @@
 
 mod configuration;
 mod files;
+#[cfg(target_os = "linux")]
+mod memory;
 mod process_list;
 
 use std::{

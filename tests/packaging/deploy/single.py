@@ -258,7 +258,7 @@ def refusals(host: Host) -> None:
 
 
 def memory_limit(host: Host) -> None:
-    """The server refuses writes before the kernel kills it, and keeps what it has acknowledged."""
+    """The server refuses writes before the kernel kills it, and starts again within the same limit."""
     if why := host.engine.refusal(MEMORY_MAX):
         skip(f"this machine refuses a memory limit: {why}")
         return
@@ -275,8 +275,7 @@ def memory_limit(host: Host) -> None:
     assert reply.startswith(b"-OOM") and stored * VALUE_SIZE > MEMORY_MAX / 4, (reply, stored)
     assert host.is_healthy()
     host.stop()
-    # The limit is not in force during a start, which takes more memory than the full server did.
-    host.create(memory_max=2 * MEMORY_MAX)
+    host.create(memory_max=MEMORY_MAX)
     host.await_health()
     assert host.ask(6379, "DBSIZE") == f":{stored}"
     host.stop()

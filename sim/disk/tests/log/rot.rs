@@ -66,6 +66,7 @@ fn flip_everything(script: usize) {
                 }
                 Err(OpenError::Disk(error)) => panic!("{error}"),
                 Err(OpenError::Archive) => panic!("this is no archive"),
+                Err(OpenError::Stopped) => panic!("nobody stops the replay"),
                 Err(OpenError::Empty) => panic!("nobody wants a disaster recovery start"),
                 Err(OpenError::Refused(finding)) => panic!("{name} at {at}: {finding}"),
             }

@@ -63,6 +63,7 @@ impl NodeSettings {
             repair: false,
             disaster_start: false,
             strong_databases: node::StrongDatabases::Auto,
+            process_max: 0,
         };
         let access = AccessOptions {
             sentinel: Some(SentinelOptions::new(self.sentinel_port, DEFAULT_NAME)),

@@ -198,6 +198,7 @@ impl NodeFlags {
             archive_reader: None,
             repair,
             disaster_start,
+            process_max: 0,
             strong_databases: match self.strong_databases {
                 StrongDatabases::Default => node::StrongDatabases::Default,
                 StrongDatabases::All => node::StrongDatabases::All,

@@ -13,6 +13,8 @@ pub const POSITION_SIZE_MAX: usize = 256;
 pub const STREAMS_MAX: usize = 4096;
 /// The description of a standby's source is this, followed by a list of addresses.
 pub const STANDBY_SCHEME: &str = "quorate://";
+/// The description of the source while a single server imports Redis' files.
+pub const FILES_SOURCE: &str = "files";
 /// The start of a position while a snapshot is loaded into the visible databases.
 pub const PARTIAL_POSITION: &str = "copy:";
 /// The start of the name of a stream that does not concern the visible databases.

@@ -67,8 +67,8 @@ pub use collection::{
 pub use database::{Counts, Found, Totals};
 pub use features::{Feature, Features};
 pub use following::{
-    FENCE_STREAM, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STAGED_STREAM,
-    STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
+    FENCE_STREAM, FILES_SOURCE, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX,
+    STAGED_STREAM, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
 };
 pub use header::KeyHeader;
 pub use in_flight::InFlight;

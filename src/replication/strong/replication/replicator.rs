@@ -19,7 +19,7 @@ use crate::{
 use base::{
     limits::{Limits, Timing},
     members::{Configuration, Members, Votes},
-    record::NodeId,
+    record::{NodeId, Version},
     rng::Rng,
     time::{Earliest, Instant},
 };
@@ -40,6 +40,8 @@ pub struct Replicator {
     term_starts: TermStartSends,
     /// The leader and the number of a snapshot that was offered during a checkpoint.
     postponed_refusal: Option<(NodeId, u64)>,
+    /// Whether snapshots are declined, because the last one did not fit in memory.
+    pub declines_snapshots: bool,
     /// The members to which this node's outgoing link is up.
     connected: Votes,
 }
@@ -58,6 +60,7 @@ impl Replicator {
             log_reader: LogReader::default(),
             term_starts: TermStartSends::default(),
             postponed_refusal: None,
+            declines_snapshots: false,
             connected: Votes::default(),
         }
     }
@@ -274,7 +277,9 @@ impl Replicator {
         let is_free = self.can_load_snapshot();
         match (Part::decode(bytes).ok_or(MALFORMED)?, &mut self.log.content) {
             (Part::Begin(head), _)
-                if is_free && self.log.raft.wants_snapshot(term, &head.snapshot) =>
+                if is_free
+                    && !self.declines_snapshots
+                    && self.log.raft.wants_snapshot(term, &head.snapshot) =>
             {
                 return Ok(Some(head));
             }
@@ -304,6 +309,20 @@ impl Replicator {
             }
         }
         Ok(None)
+    }
+
+    #[inline]
+    pub const fn is_loading_snapshot(&self) -> bool {
+        matches!(self.log.content, Content::Loading { .. })
+    }
+
+    /// Ends the snapshot that is being loaded, and drops its keys. The files are still those from before it.
+    pub fn refuse_snapshot(&mut self, tables: &mut Tables) {
+        if let Content::Loading { from: (leader, number), .. } = self.log.content {
+            self.post.send(leader, &Message::Declined { number });
+            self.log.discard_tables();
+            tables.reset(Version::NONE);
+        }
     }
 
     /// Clears the tables for the snapshot that a leader sends under a number, and of which `size` bytes have arrived.

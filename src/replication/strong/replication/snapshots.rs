@@ -5,6 +5,8 @@
 //!
 //! While the leader has requests, it sends snapshots more slowly, unless its log grows fast meanwhile.
 
+use std::collections::BTreeMap;
+
 use crate::{
     format::parts::{Head, SnapshotReader, SnapshotWriter},
     message::Message,
@@ -29,6 +31,9 @@ const BUSY_PAUSE: Millis = Millis(1);
 const LEAD_MIN: u64 = 4;
 /// Delay before retrying when a follower has declined a snapshot. The follower may be writing a checkpoint.
 const RETRY: Millis = Millis(200);
+/// The delay once this many snapshots in a row were declined, as by a follower that has no memory for them.
+const DECLINES_MAX: u8 = 5;
+const SLOW_RETRY: Millis = Millis(5000);
 
 /// Whether this node's tables match its log.
 #[derive(Clone, Debug, Default, Hash)]
@@ -54,8 +59,10 @@ pub(crate) struct SnapshotSends {
     pauses: Pauses,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Pauses {
+    /// How many snapshots each follower has declined since it last took a part.
+    declines: BTreeMap<NodeId, u8>,
     busy_until: Instant,
     next_part_at: Instant,
 }
@@ -121,12 +128,15 @@ impl SnapshotSends {
     pub(crate) fn on_acknowledged(&mut self, from: NodeId, number: u64, size: u64) {
         if let Some(send) = self.of(from, number) {
             send.received = size.min(send.sent);
+            self.pauses.declines.remove(&from);
         }
     }
 
     pub(crate) fn on_declined(&mut self, now: Instant, from: NodeId, number: u64) {
-        if let Some(send) = self.of(from, number) {
-            send.ends_at.get_or_insert(now + RETRY);
+        let declines = self.pauses.declines.get(&from).copied().unwrap_or(0);
+        if let Some(send) = self.of(from, number).filter(|send| send.ends_at.is_none()) {
+            send.ends_at = Some(now + if declines < DECLINES_MAX { RETRY } else { SLOW_RETRY });
+            self.pauses.declines.insert(from, declines.saturating_add(1));
         }
     }
 
@@ -172,7 +182,7 @@ impl SnapshotSends {
                 raft.resend(send.to);
             }
             let goes_on = raft.snapshot_for(send.to) == Some(send.index);
-            if !goes_on {
+            if !goes_on || send.ends_at.is_some() {
                 send.writer.abandon(tables);
             }
             for _ in 0..parts {

@@ -478,6 +478,9 @@ fn catch_up_problem(node: &Node) -> Option<String> {
                 .to_owned(),
         );
     }
+    if let Some(text) = node.capacity.loads.problem() {
+        return Some(text);
+    }
     (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum())
         .then(|| {
             let weaker = for_weaker_keys(node, ", as may reads of the eventual database");

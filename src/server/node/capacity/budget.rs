@@ -89,7 +89,7 @@ impl MemoryReport {
         planned.min(self.ceiling).max(1)
     }
 
-    fn margin(self) -> u64 {
+    pub(super) fn margin(self) -> u64 {
         (self.limit / MARGIN_PART).max(MARGIN_MIN.min(self.limit / RESERVE_PART))
     }
 

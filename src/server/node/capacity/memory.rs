@@ -2,7 +2,10 @@
 
 use std::borrow::Cow;
 
-use data::{command::parameters::Settings, store::Databases};
+use data::{
+    command::parameters::Settings,
+    store::{Databases, strong::FILES_SOURCE},
+};
 
 /// This many bytes of tombstones don't count, so that a deletion makes room at once. There are more only when
 /// tombstones must wait for a member that is down, or after very many values have expired.
@@ -34,11 +37,14 @@ pub(super) fn has_too_many_tombstones(databases: Databases<'_>, settings: &Setti
 
 /// Returns the settings that limit the strong databases. A standby must take all that its source has acknowledged, and
 /// evicts nothing itself. So only its process limits it, with room for as much as the source may exceed its own limit.
-/// The usual limits still decide whether a second copy fits.
+/// The usual limits still decide whether a second copy fits. The import of Redis' files gets the same room, so that the
+/// dump of a full server fits.
 #[inline]
 pub(crate) fn of_strong<'a>(databases: Databases<'_>, settings: &'a Settings) -> Cow<'a, Settings> {
     let following = databases.strong.metadata.following();
-    if following.standby_source().is_none() || following.has_two_copies() {
+    let takes_all =
+        following.standby_source().is_some() || following.source() == Some(FILES_SOURCE);
+    if !takes_all || following.has_two_copies() {
         return Cow::Borrowed(settings);
     }
     let mut raised = Settings { memory_max: 0, ..*settings };

@@ -16,6 +16,7 @@ pub(crate) mod budget;
 pub(crate) mod disk;
 pub(crate) mod eviction;
 mod gauge;
+pub(crate) mod loading;
 mod lowest;
 pub(crate) mod members;
 pub(crate) mod memory;
@@ -62,6 +63,7 @@ pub(crate) struct Capacity {
     pub(crate) is_near_limit: bool,
     pub(crate) disk: Disk,
     pub(crate) eviction: Eviction,
+    pub(crate) loads: loading::Loads,
     pub(crate) lowest: Lowest,
     pub(crate) stalls: stall::Stalls,
     pub(crate) usage: Usage,

@@ -153,6 +153,7 @@ impl Node {
         self.capacity.disk.on_spread(databases, spread);
         let (log, raft) = (&self.group_commit, self.strong.raft());
         self.capacity.disk.measure(now, databases, log, raft, &mut self.checkpoint, delay);
+        super::loading::keep_files_loadable(self);
         self.report_disk_space();
         self.report_memory();
         self.capacity.stalls.on_measured(now.mono, measured.running_sync);

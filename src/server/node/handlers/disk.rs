@@ -277,6 +277,7 @@ impl Node {
             let size = entries_size(self.databases());
             let log_min = self.setup.limits.checkpoint_log_min;
             self.checkpoint.on_begun(size, self.strong.replicator.needs_checkpoint(), log_min);
+            self.capacity.loads.on_checkpoint_begun(super::loading::data_size(self));
             self.strong.replicator.begin_checkpoint(&mut self.tables);
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");

@@ -30,6 +30,7 @@ impl Node {
             let counted = counted(self.databases());
             self.capacity.budget.on_resident(now.mono, resident_bytes, counted);
             self.capacity.watch.is_on = true;
+            self.capacity.loads.resident = resident_bytes;
         }
     }
 
@@ -118,6 +119,7 @@ impl Node {
             return self.lift_shares(now);
         }
         self.capacity.budget.ledger = self.ledger();
+        let declines_snapshots = super::loading::watch_snapshot(self, now);
         self.close_slow_readers();
         self.follow_data_limit();
         let is_input_waiting = self.admit_inputs(now);
@@ -142,6 +144,7 @@ impl Node {
         watch.due_at = (is_input_waiting || allowance.holds_writes).then(|| now.mono + RETRY);
         self.setup.shares = shares;
         self.strong.set_allowance(allowance);
+        self.strong.replicator.declines_snapshots = declines_snapshots;
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
         self.drop_stalled_snapshots(now, allowance.holds_writes);
     }
@@ -150,6 +153,7 @@ impl Node {
     fn lift_shares(&mut self, now: Now) {
         (self.capacity.watch, self.setup.shares) = (Watch::default(), Shares::default());
         self.strong.set_allowance(self.setup.shares.allowance);
+        self.strong.replicator.declines_snapshots = false;
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
         self.clients.table.set_room(usize::MAX, usize::MAX, 0);
         let (all, timing) = (u64::MAX / 8, &self.setup.timing);

@@ -15,6 +15,7 @@
 //! | `users` | changes of users, and the users in the log |
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `memory` | the memory of the process, and the share of each component |
+//! | `loading` | the memory of the process during a replay, and while a snapshot arrives |
 //! | `disk` | startup, the log and checkpoints |
 //! | `end_of_turn` | timers, and the work at the end of a turn |
 
@@ -25,6 +26,7 @@ mod end_of_turn;
 mod frames;
 mod leaderless;
 mod links;
+pub(crate) mod loading;
 mod membership;
 mod memory;
 mod numbering;

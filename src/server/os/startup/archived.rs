@@ -23,8 +23,8 @@ const STOP_PAUSE: Duration = Duration::from_millis(10);
 
 pub trait ArchiveReader: fmt::Debug + Send + Sync {
     /// Restores the data directory if that is wanted and needed. Called before the directory is opened, while clients
-    /// get LOADING.
-    fn prepare_directory(&self, waiting: &Waiting) -> Result<(), String>;
+    /// get LOADING. Returns whether all data in the directory, if any, have just been restored.
+    fn prepare_directory(&self, waiting: &Waiting) -> Result<bool, String>;
 
     /// Returns the oldest cluster that has data in the archive, once that is known. It must not block.
     fn oldest_cluster(&self) -> Option<ClusterIdentity>;

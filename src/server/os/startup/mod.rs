@@ -6,4 +6,5 @@ pub(crate) mod early_clients;
 pub(crate) mod idle;
 pub(crate) mod loading;
 pub(crate) mod recovery;
+pub(crate) mod replay;
 pub(crate) mod waiting;

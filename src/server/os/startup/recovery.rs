@@ -1,6 +1,7 @@
 //! Loads a node's data at startup: opens the data directory and replays everything in it to the node.
 
 use std::{
+    cell::RefCell,
     fmt, io,
     path::PathBuf,
     sync::Arc,
@@ -9,7 +10,7 @@ use std::{
 
 use tracing::{info, warn};
 
-use super::{archived::ArchiveReader, waiting::Waiting};
+use super::{archived::ArchiveReader, replay::Replay, waiting::Waiting};
 use crate::{
     config::Fsync,
     disk::{directory::Directory, log_end::LogEnd},
@@ -24,7 +25,7 @@ use log::{
     Appender, Cut, Disk as _, DiskError, Entry, Home, Loss, Mode, OpenError, Opened, Progress,
     Report, RunInfo, header::Kind,
 };
-use node::{Found, Node};
+use node::{Found, Node, Overflow};
 
 /// Maximum length of a boot id. A longer one is truncated.
 const BOOT_SIZE_MAX: usize = 64;
@@ -51,6 +52,15 @@ pub struct DataOptions {
     /// it has recovered.
     pub disaster_start: bool,
     pub strong_databases: node::StrongDatabases,
+    /// The setting `max-process-memory` in bytes, or 0.
+    pub process_max: u64,
+}
+
+/// Returns the bytes of memory that the process may use, if that is known. `setting` is `max-process-memory`.
+#[must_use]
+pub fn process_limit(setting: u64) -> Option<u64> {
+    let setting = Some(setting).filter(|bytes| *bytes > 0);
+    setting.into_iter().chain(crate::process::memory::limits().1).min()
 }
 
 /// What startup found in the data directory, and how long loading took.
@@ -67,10 +77,6 @@ pub struct Recovering {
     /// Time elapsed so far.
     pub took: Duration,
 }
-
-/// A recovery of at least this many bytes uses huge pages. They speed up the recovery, and every later access to the
-/// loaded data.
-const HUGE_PAGES_FROM: u64 = 64 << 20;
 
 /// A node to which nothing has been replayed.
 pub(crate) struct BlankNode<'a> {
@@ -97,6 +103,8 @@ pub enum NodeError {
     Dump(String),
     /// The node must not run with this data and these settings.
     Incompatible { path: PathBuf, why: &'static str },
+    /// The data don't fit in the memory of the process. `progress` is how far they had been loaded.
+    Memory { path: PathBuf, overflow: Overflow, progress: Progress },
     /// The empty data directory can't be restored from the archive.
     Restore(String),
     /// Another system call failed.
@@ -117,6 +125,14 @@ impl fmt::Display for NodeError {
             Self::Dump(why) => {
                 write!(f, "can't save for Redis, whose files may be outdated: {why}")
             }
+            Self::Memory { path, overflow, progress } => write!(
+                f,
+                "data directory {}: the data don't fit in memory: after {} of {} MiB of files, {overflow}. No key \
+                 was dropped; raise max-process-memory, or the limit of the container, and start again",
+                path.display(),
+                progress.bytes >> 20,
+                progress.bytes_total >> 20,
+            ),
             Self::Restore(why) => write!(f, "can't restore the empty data directory: {why}"),
             Self::System(error) => write!(f, "a system call failed: {error}"),
             Self::Tls(error) => error.fmt(f),
@@ -168,8 +184,9 @@ pub(crate) fn open(
     if options.disaster_start && !options.path.exists() {
         return Err(failed(OpenError::Empty));
     }
+    let mut is_restored = false;
     if let Some(reader) = &options.archive_reader {
-        reader.prepare_directory(waiting).map_err(NodeError::Restore)?;
+        is_restored = reader.prepare_directory(waiting).map_err(NodeError::Restore)?;
         waiting.end();
     }
     let mut directory =
@@ -181,27 +198,23 @@ pub(crate) fn open(
     }
     let home = Home::of(members, SLOTS);
     let started = Instant::now();
-    let mut huge_pages = Some(crate::process::memory::allow_huge_pages);
-    let mut progress = |progress: Progress| {
-        if let Some(allow) = huge_pages.take_if(|_| progress.bytes_total >= HUGE_PAGES_FROM) {
-            allow();
-        }
-        on_progress(Recovering { progress, took: started.elapsed() })
-    };
+    let mut progress = |progress| on_progress(Recovering { progress, took: started.elapsed() });
     let (everysec, disaster) = (options.fsync == Fsync::EverySec, options.disaster_start);
     let run_info =
         RunInfo { everysec, boot: boot_id(), disaster, seen: LogEnd::read(directory.path()) };
     let mut replay = |node: &mut Node, mode: &Mode| {
-        node.set_strong_databases(options.strong_databases);
-        let (who, mut visit) = ((&home, &run_info), |entry: Entry<'_>| node.recover(entry));
-        log::open(&mut directory, who, now.wall_ms, mode, &mut visit, &mut progress)
+        replay_files(&mut directory, (&home, &run_info), now, mode, options, node, &mut progress)
     };
     let mut opened = replay(node, &Mode::Normal);
-    if matches!(opened, Err(OpenError::Damage(_))) && (members.len() > 1 || options.repair) {
+    let is_damaged = matches!(opened, Err(NodeError::Data { error: OpenError::Damage(_), .. }));
+    if is_damaged && (members.len() > 1 || options.repair) {
         *node = renew();
         opened = replay(node, &Mode::Repair { suffix: now.wall_ms.to_string() });
     }
-    let opened = opened.map_err(failed)?;
+    if is_restored && matches!(opened, Err(NodeError::Memory { .. })) {
+        remove_checkpoints(&mut directory).map_err(|e| failed(e.into()))?;
+    }
+    let opened = opened?;
     let of_losses = node.objection_to_losses(&opened.report).filter(|_| !disaster);
     if let Some(why) = node.objection_to_data().or(of_losses) {
         return Err(NodeError::Incompatible { path: options.path.clone(), why });
@@ -213,6 +226,43 @@ pub(crate) fn open(
     let log_size = report.bytes.saturating_sub(checkpoint_size);
     node.recovered(now, Found { checkpoint_size, log_size, ..found });
     Ok(OpenedLog { directory, appender, recovered: Recovered { report, took: started.elapsed() } })
+}
+
+/// Opens the log and replays it to `node`, unless the data don't fit in memory.
+fn replay_files(
+    directory: &mut Directory,
+    who: (&Home, &RunInfo),
+    now: Now,
+    mode: &Mode,
+    options: &DataOptions,
+    node: &mut Node,
+    on_progress: &mut dyn FnMut(Progress),
+) -> Result<Opened<Directory>, NodeError> {
+    node.set_strong_databases(options.strong_databases);
+    let replay = RefCell::new(Replay::new(node, process_limit(options.process_max)));
+    let goes_on = || replay.borrow().overflow.is_none();
+    let mut visit = |entry: Entry<'_>| replay.borrow_mut().take(entry);
+    let mut progress = |progress| {
+        if goes_on() {
+            replay.borrow_mut().progress = progress;
+            on_progress(progress);
+        }
+    };
+    let opened =
+        log::open_while(directory, who, now.wall_ms, mode, &mut visit, &mut progress, &goes_on);
+    let (path, Replay { overflow, progress, .. }) = (options.path.clone(), replay.into_inner());
+    opened.map_err(|error| match overflow {
+        Some(overflow) => NodeError::Memory { path, overflow, progress },
+        None => NodeError::Data { path, error },
+    })
+}
+
+/// Undoes the restore into an empty directory, so that the next start decides anew whether to restore.
+fn remove_checkpoints(directory: &mut Directory) -> Result<(), DiskError> {
+    for name in directory.names()?.iter().filter(|name| Kind::of(name).is_some()) {
+        directory.remove(name)?;
+    }
+    directory.sync_names()
 }
 
 /// Returns the id of this boot of the machine, or an empty string if the system reports none.

@@ -62,6 +62,10 @@ pub(crate) const fn shared_memory() -> Option<&'static Path> {
     None
 }
 
+pub(crate) const fn resident_parts() -> Option<(u64, u64)> {
+    None
+}
+
 pub(crate) const fn resident_bytes() -> (Option<u64>, Option<u64>) {
     (None, None)
 }

@@ -23,6 +23,6 @@ pub(crate) use native::has_steady_counter;
 pub(crate) use native::{
     CLOCK_WITH_SUSPEND, READS, SOCKET_PATH_SIZE_MAX, WatchedThread, boot_id, container_memory,
     drop_cached_pages, ignores_signal, machine_memory, may_have_urgent_data, processor_us,
-    resident_bytes, set_huge_pages, shared_memory, sync_file_system,
+    resident_bytes, resident_parts, set_huge_pages, shared_memory, sync_file_system,
 };
 pub use native::{create_unnamed, link_unnamed, mount_namespace, set_process_name};

@@ -5,28 +5,20 @@
 
 use std::{
     fs::{self, File},
-    io::{self, BufRead as _, BufReader, Read as _, Seek as _},
+    io::{self, Read as _},
     path::{Path, PathBuf},
-    slice,
-    sync::atomic::Ordering::Relaxed,
     time::SystemTime,
 };
 
-use client::{BUSY_TIMEOUT, ConnectOptions, LeaderClient, Nodes, Targets};
-use data::{propagation::create_index, rdb, store::strong::StrongDb};
-use tool::Failure;
+use client::{BUSY_TIMEOUT, ConnectOptions, Nodes, Targets};
+use data::store::strong::StrongDb;
+use tool::{Failure, output::size};
 
 use super::{
-    commands::Translator,
-    copy::{Method, NewCopy},
-    halt::Halt,
-    report::Report,
-    selection::{Routes, Selection},
-    snapshot::Snapshot,
-    status,
-    writer::Writer,
+    files_target::{ImportMemory, Target},
+    selection::Selection,
 };
-use crate::append_only_file::{files_of, read_commands};
+use crate::append_only_file::files_of;
 
 const MANIFEST_SIZE_MAX: u64 = 1024 * 1024;
 
@@ -49,6 +41,8 @@ pub struct RedisFiles {
 pub struct Loaded {
     /// Number of keys in the snapshot.
     pub keys: u64,
+    /// Number of those that were evicted, because they did not fit in memory.
+    pub evicted: u64,
     /// Number of commands after it.
     pub commands: u64,
     pub warnings: Vec<String>,
@@ -76,14 +70,16 @@ impl RedisFiles {
     }
 
     /// Loads a file that one of the `find` methods has returned. The node's databases must all be strong.
-    pub fn load(&self, source: &Path, options: ConnectOptions) -> Result<Loaded, Failure> {
+    pub fn load(
+        &self,
+        source: &Path,
+        options: ConnectOptions,
+        memory: ImportMemory,
+    ) -> Result<Loaded, Failure> {
         let failed = |path: &Path, error| Failure::Refused(format!("{}: {error}", path.display()));
         let paths = self.list(source).map_err(|error| failed(source, error))?;
         let nodes =
             &Nodes { addresses: Targets::parse("localhost")?, options, patience: BUSY_TIMEOUT };
-        let mut client = LeaderClient::new(nodes);
-        client.call(&["FOLLOW", "START", "files"])?;
-        let shards = status::fetch(&mut client)?;
         let databases = StrongDb::all().map(|db| (db.number().into(), db.number())).collect();
         let selection = &Selection {
             databases,
@@ -91,33 +87,40 @@ impl RedisFiles {
             skips_functions: false,
             skips_unsupported: false,
         };
-        let mut target = Target {
-            nodes,
-            selection,
-            routes: Routes::new(&shards[0].slots, &shards),
-            report: Report::new("Redis".to_owned(), String::new(), false),
-            writer: Writer::new(nodes, &shards[0], "files"),
-        };
-        let (is_snapshot, mut warnings) = (source == self.dir.join(&self.snapshot), Vec::new());
+        let mut target = Target::begin(nodes, selection, memory)?;
+        let is_snapshot = source == self.dir.join(&self.snapshot);
         if is_snapshot && self.modified() > modified(source) {
-            warnings.push(
-                "the append-only files are newer, but are left out without appendonly yes"
-                    .to_owned(),
-            );
+            let text = "the append-only files are newer, but are left out without appendonly yes";
+            target.warnings.push(text.to_owned());
         }
+        let size_of = |path: &PathBuf| path.metadata().map_or(0, |about| about.len());
+        let files_size = paths.iter().map(size_of).sum();
         for path in &paths {
-            if target.load(path, is_snapshot, &mut warnings).map_err(|error| failed(path, error))? {
+            let is_base = path.extension().is_some_and(|end| end == "rdb");
+            let is_dump = is_snapshot || (is_base && size_of(path) == files_size);
+            let loaded = match target.load(path, is_snapshot) {
+                Err(error) if is_dump && error.kind() == io::ErrorKind::OutOfMemory => {
+                    target.load_again(path, error).map(|()| true)
+                }
+                loaded => loaded,
+            };
+            let is_whole = match loaded {
+                Err(error) if error.kind() == io::ErrorKind::OutOfMemory => {
+                    let why = describe_shortage(&error, &mut target, (files_size, is_dump))?;
+                    return Err(failed(source, io::Error::other(why)));
+                }
+                loaded => loaded.map_err(|error| failed(path, error))?,
+            };
+            if is_whole {
                 continue;
             }
             let text = format!("{} ends inside a command or transaction", path.display());
             if !self.loads_truncated || Some(path) != paths.last() {
                 return Err(Failure::Refused(text));
             }
-            warnings.push(format!("{text}, which is left out"));
+            target.warnings.push(format!("{text}, which is left out"));
         }
-        client.call(&["FOLLOW", "STOP"])?;
-        let Report { keys, commands, .. } = &target.report;
-        Ok(Loaded { keys: keys.load(Relaxed), commands: commands.load(Relaxed), warnings })
+        target.finish()
     }
 
     pub fn manifest(&self) -> PathBuf {
@@ -145,76 +148,25 @@ impl RedisFiles {
     }
 }
 
-struct Target<'a> {
-    nodes: &'a Nodes,
-    selection: &'a Selection,
-    routes: Routes,
-    report: Report,
-    writer: Writer<'a>,
-}
-
-impl Target<'_> {
-    /// Loads a snapshot, commands, or the one followed by the others. Returns false if the commands are cut off.
-    fn load(
-        &mut self,
-        path: &Path,
-        is_snapshot: bool,
-        warnings: &mut Vec<String>,
-    ) -> io::Result<bool> {
-        let Self { nodes, selection, routes, report, writer } = self;
-        let (mut input, copy) =
-            (BufReader::new(File::open(path)?), NewCopy::new(nodes, selection, Method::Fill));
-        let (start, mut batches) = (input.fill_buf()?, 0);
-        if is_snapshot || rdb::MAGICS.iter().any(|magic| start.starts_with(magic)) {
-            let writers = slice::from_mut(writer);
-            let mut snapshot =
-                Snapshot { selection, routes, report, writers, copy, keys: 0, batches };
-            let mut transfer = rdb::Transfer::new(&mut input)?;
-            while let Some(key) = transfer.next_key()? {
-                snapshot.take(&key).map_err(error_of)?;
-            }
-            let file = transfer.into_reader();
-            let libraries = snapshot.library_commands(&file.libraries, file.libraries_too_large);
-            batches = snapshot.batches;
-            writer.commands_in(0).extend(libraries.map_err(error_of)?);
-            file.indexes
-                .definitions
-                .iter()
-                .for_each(|index| create_index(index, writer.commands_in(0)));
-            warnings.extend(file.indexes.left_out());
+/// Says why files of `files_size` bytes don't fit, and what to do.
+fn describe_shortage(
+    error: &io::Error,
+    target: &mut Target<'_>,
+    (files_size, is_dump): (u64, bool),
+) -> Result<String, Failure> {
+    let ((data, _), ImportMemory { limit, policy, .. }) = (target.data_size()?, target.memory);
+    let [files_size, data, limit] = [files_size, data, limit].map(size);
+    let advice = match policy.order {
+        Some(_) if is_dump => {
+            format!(", since maxmemory-policy {policy} evicts no key without an expiry")
         }
-        let (mut translator, mut is_whole) = (Translator::new(selection, routes, report, 0), true);
-        if !is_snapshot {
-            let offset = input.stream_position()?;
-            let ends_well = read_commands(input, offset, |args, raw| {
-                is_whole = translator.add(args, raw).map_err(error_of)?;
-                if is_whole {
-                    translator.hand_over(|_, db, command| {
-                        writer.commands_in(db).extend_from_slice(command)
-                    });
-                }
-                if writer.is_full() {
-                    batches += 1;
-                    writer.send(&copy.position(&batches)).map_err(error_of)?;
-                }
-                Ok(())
-            })?;
-            is_whole &= ends_well;
-        }
-        writer.commit(&copy.position(&"end")).map_err(error_of)?;
-        Ok(is_whole)
-    }
-}
-
-fn error_of(halt: Halt) -> io::Error {
-    let text = Failure::from(halt).to_string();
-    // Advice with flags is for `import --follow`.
-    io::Error::other(match text.rsplit_once("; ").filter(|(_, advice)| advice.contains(" --")) {
-        Some((why, _)) => {
-            format!("{why}; to copy the rest, start with another dir and run `quorate import`")
-        }
-        None => text,
-    })
+        Some(_) => ", since no key is evicted while commands are replayed".to_owned(),
+        None => String::new(),
+    };
+    Ok(format!(
+        "the data of these {files_size} don't fit in memory: {error} with {data} of them loaded, and the limit of \
+         the process is {limit}. Raise max-process-memory, or the limit of the container{advice}"
+    ))
 }
 
 /// A file that can't be examined counts as existing, so that its error is reported.

@@ -12,6 +12,7 @@ mod commands;
 mod copy;
 mod deletions;
 pub(crate) mod files;
+pub(crate) mod files_target;
 pub(crate) mod halt;
 mod indexes;
 pub(crate) mod link;

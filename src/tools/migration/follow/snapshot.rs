@@ -36,6 +36,8 @@ pub(super) struct Snapshot<'a, 'n> {
     pub(super) keys: u64,
     /// Number of batches that were sent.
     pub(super) batches: u64,
+    /// A longer string is written in pieces, for which the target needs less memory.
+    pub(super) string_size_max: usize,
 }
 
 impl Snapshot<'_, '_> {
@@ -131,6 +133,8 @@ impl Snapshot<'_, '_> {
     fn write(&mut self, shard: usize, db: u8, key: &Key<'_>, value: &Value) -> Result<(), Halt> {
         self.report.keys.fetch_add(1, Relaxed);
         self.keys += 1;
+        let (string_size_max, piece_size) =
+            (self.string_size_max, self.writers[shard].batch_size / 2);
         let mut send = |words: &[&[u8]]| {
             let writer = &mut self.writers[shard];
             append_request(words, writer.commands_in(db));
@@ -143,6 +147,19 @@ impl Snapshot<'_, '_> {
         // The commands take the time 0 as invalid, or as no expiry.
         let expiry = key.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
         match (value, key.name, expiry.as_ref().map(String::as_bytes)) {
+            (Value::String(string), name, at) if string.len() > string_size_max => {
+                send(&[b"DEL", name])?;
+                // The last piece comes first, so that the string is allocated once.
+                for (number, piece) in string.chunks(piece_size).enumerate().rev() {
+                    send(&[
+                        b"SETRANGE",
+                        name,
+                        (number * piece_size).to_string().as_bytes(),
+                        piece,
+                    ])?;
+                }
+                at.map_or(Ok(()), |at| send(&[b"PEXPIREAT", name, at]))
+            }
             (Value::String(string), name, None) => send(&[b"SET", name, string]),
             (Value::String(string), name, Some(at)) => send(&[b"SET", name, string, b"PXAT", at]),
             (_, name, at) if value.size() <= chunks::SIZE => send(&[

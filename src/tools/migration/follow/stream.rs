@@ -60,7 +60,16 @@ impl Stream<'_> {
     ) -> Result<Loaded, Halt> {
         let Self { selection, routes, report, .. } = *self;
         let writers = &mut self.writers;
-        let snapshot = Snapshot { selection, routes, report, writers, copy, keys: 0, batches: 0 };
+        let snapshot = Snapshot {
+            selection,
+            routes,
+            report,
+            writers,
+            copy,
+            keys: 0,
+            batches: 0,
+            string_size_max: usize::MAX,
+        };
         let loaded = snapshot.load(input, &self.position)?;
         self.position.clone_from(&loaded.position);
         self.writers.iter_mut().for_each(|it| it.continue_at(name, &loaded.position.to_string()));

@@ -18,8 +18,8 @@ use super::{
 pub(super) const BATCH_SIZE: usize = 512 * 1024;
 /// A larger batch is split into several arguments, because `proto-max-bulk-len` limits each.
 const ARGUMENT_SIZE_MAX: usize = 2 * BATCH_SIZE;
-/// Maximum bytes of unanswered batches, besides the last one.
-const WINDOW_SIZE: usize = 8 * BATCH_SIZE;
+/// The unanswered batches, besides the last one, have at most the bytes of this many full ones.
+const WINDOW_FULL: usize = 8;
 /// Maximum number of unanswered batches.
 const WINDOW: usize = 64;
 
@@ -39,6 +39,8 @@ pub(super) struct Writer<'a> {
     db: u8,
     /// Whether the commands go to the staging databases.
     pub(super) stages: bool,
+    /// [`BATCH_SIZE`], or less for a target with little memory.
+    pub(super) batch_size: usize,
 }
 
 struct Batch {
@@ -60,6 +62,7 @@ impl<'a> Writer<'a> {
             commands: Vec::new(),
             db: 0,
             stages: false,
+            batch_size: BATCH_SIZE,
         }
     }
 
@@ -82,7 +85,7 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) const fn is_full(&self) -> bool {
-        self.commands.len() >= BATCH_SIZE
+        self.commands.len() >= self.batch_size
     }
 
     /// Sends the next batch, which leads to `position`. It waits only if too many batches are unanswered.
@@ -103,7 +106,9 @@ impl<'a> Writer<'a> {
         let size = |batches: &VecDeque<Batch>| {
             batches.iter().map(|batch| batch.request.len()).sum::<usize>()
         };
-        while self.unanswered.len() >= WINDOW || size(&self.unanswered) > WINDOW_SIZE {
+        while self.unanswered.len() >= WINDOW
+            || size(&self.unanswered) > WINDOW_FULL * self.batch_size
+        {
             self.receive()?;
         }
         let sent = self.client.connection().and_then(|connection| connection.send(&request));

@@ -24,6 +24,7 @@ pub use files::{create_unnamed, link_unnamed};
 pub(crate) use files::{drop_cached_pages, shared_memory, sync_file_system};
 pub(crate) use procfs::{
     WatchedThread, boot_id, ignores_signal, machine_memory, processor_us, resident_bytes,
+    resident_parts,
 };
 
 /// A monotonic clock that keeps running while the machine is suspended, as read leases require.

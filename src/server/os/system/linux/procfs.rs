@@ -37,6 +37,12 @@ pub(crate) fn processor_us() -> Option<(u64, u64)> {
     Some((stat.user_ticks * TICK_US, stat.system_ticks * TICK_US))
 }
 
+/// Returns the resident bytes of this process that are anonymous, and those that are mapped from files.
+pub(crate) fn resident_parts() -> Option<(u64, u64)> {
+    let text = fs::read_to_string("/proc/self/status").ok()?;
+    parse_kib_field(&text, "RssAnon:").zip(parse_kib_field(&text, "RssFile:"))
+}
+
 /// Returns the current and the peak resident size of this process in bytes.
 pub(crate) fn resident_bytes() -> (Option<u64>, Option<u64>) {
     let text = fs::read_to_string("/proc/self/status").unwrap_or_default();

@@ -58,15 +58,14 @@ impl NodeArchive {
 }
 
 impl ArchiveReader for NodeArchive {
-    fn prepare_directory(&self, waiting: &Waiting) -> Result<(), String> {
-        if let Some(founder) = &self.founder {
-            founder.restore_if_empty(&self.path, waiting).map_err(|failure| failure.to_string())?;
-        }
+    fn prepare_directory(&self, waiting: &Waiting) -> Result<bool, String> {
+        let restored = self.founder.as_ref().map(|it| it.restore_if_empty(&self.path, waiting));
+        let was_empty = restored.unwrap_or(Ok(false)).map_err(|failure| failure.to_string())?;
         let (path, owners) = (self.path.clone(), Arc::clone(&self.owners));
         thread::Builder::new()
             .name("archived".to_owned())
             .spawn(move || _ = owners.set(Owners::read(&path)))
-            .map(drop)
+            .map(|_| was_empty)
             .map_err(|e| e.to_string())
     }
 
@@ -80,13 +79,14 @@ impl ArchiveReader for NodeArchive {
 }
 
 impl Founder {
-    fn restore_if_empty(&self, path: &Path, waiting: &Waiting) -> Result<(), Failure> {
+    /// Returns whether the directory was empty, and so has only what was restored.
+    fn restore_if_empty(&self, path: &Path, waiting: &Waiting) -> Result<bool, Failure> {
         if !self.members.configuration().is_first() {
-            return Ok(());
+            return Ok(false);
         }
         let names = Directory::own_data(&self.data)?.names()?;
         if names.iter().any(|name| name == "identity" || Kind::of(name).is_some()) {
-            return Ok(());
+            return Ok(false);
         }
         let tls = self.tls.as_ref().map(|tls| Tls::read(tls, &self.members));
         let mut tls = tls.transpose().map_err(NodeError::Tls)?;
@@ -97,11 +97,11 @@ impl Founder {
         }
         while let Some(archive) = self.wait(path, &mut tls) {
             let outcome = self.restore(&archive, &mut tls);
-            let Err(failure) = archive.check_store() else { return outcome };
+            let Err(failure) = archive.check_store() else { return outcome.map(|()| true) };
             warn!("this node is empty, and tries again to restore from the archive: {failure}");
             thread::sleep(ARCHIVE_PAUSE);
         }
-        Ok(())
+        Ok(true)
     }
 
     fn restore(&self, archive: &Archive, tls: &mut Option<Tls>) -> Result<(), Failure> {

@@ -1,0 +1,101 @@
+//! Replays a node's files within the memory of its process (`docs/internals/memory.md#loading`).
+
+use log::Entry;
+use node::{Node, Overflow, Replaying};
+
+use crate::process::memory;
+
+/// The process is measured whenever the data have grown, or the files have been read, by the limit divided by this, or
+/// by [`STEP_MAX`] bytes if that is less.
+const STEP_PART: u64 = 256;
+const STEP_MAX: u64 = 8 << 20;
+/// In the upper half of the limit, free memory is returned whenever the process has grown by what was left divided by
+/// this.
+const GROWTH_PART: u64 = 8;
+/// The pages of the program count up to the limit divided by this. The system can take back the others.
+const PROGRAM_PART: u64 = 32;
+/// Files of at least this many bytes are loaded into huge pages. They speed up the replay, and every later access to
+/// the loaded data.
+const HUGE_PAGES_FROM: u64 = 64 << 20;
+/// All of a huge page is resident, however little of it is used. So there are no new ones once less than this many
+/// bytes are left, or less than the limit divided by [`HUGE_PAGES_PART`].
+const HUGE_PAGES_LEFT_MIN: u64 = 512 << 20;
+const HUGE_PAGES_PART: u64 = 4;
+
+pub(super) struct Replay<'a> {
+    node: Replaying<'a>,
+    /// In bytes, or `u64::MAX` for none.
+    limit: u64,
+    /// How much of the files has been read.
+    pub(super) progress: log::Progress,
+    /// The bytes of the data, and of the files that had been read, at which the process is measured again.
+    data_due: u64,
+    read_due: u64,
+    /// The lowest measurement since free memory was last returned.
+    lowest: u64,
+    has_huge_pages: bool,
+    /// Why the replay has ended early. Further entries are ignored.
+    pub(super) overflow: Option<Overflow>,
+}
+
+impl<'a> Replay<'a> {
+    pub(super) fn new(node: &'a mut Node, limit: Option<u64>) -> Self {
+        Self {
+            node: Replaying::new(node, limit.unwrap_or(0)),
+            limit: limit.unwrap_or(u64::MAX),
+            progress: log::Progress::default(),
+            data_due: 0,
+            read_due: 0,
+            lowest: 0,
+            has_huge_pages: false,
+            overflow: None,
+        }
+    }
+
+    #[inline]
+    pub(super) fn take(&mut self, entry: Entry<'_>) {
+        if self.overflow.is_none()
+            && let data = self.node.take(entry)
+            && (data >= self.data_due || self.progress.bytes >= self.read_due)
+        {
+            let step = STEP_MAX.min(self.limit / STEP_PART);
+            (self.data_due, self.read_due) = (data + step, self.progress.bytes + step);
+            self.measure();
+        }
+    }
+
+    #[cold]
+    fn measure(&mut self) {
+        let (limit, mut resident) = (self.limit, resident_under(self.limit));
+        self.lowest = self.lowest.min(resident);
+        let has_grown = resident - self.lowest > limit.saturating_sub(self.lowest) / GROWTH_PART;
+        if resident > limit / 2 && (has_grown || self.node.overflow(resident).is_some()) {
+            memory::purge();
+            resident = resident_under(limit);
+            self.lowest = resident;
+        }
+        self.overflow = self.node.overflow(resident);
+        let wants_huge_pages = self.progress.bytes_total >= HUGE_PAGES_FROM
+            && limit.saturating_sub(resident) > HUGE_PAGES_LEFT_MIN.max(limit / HUGE_PAGES_PART);
+        match (std::mem::replace(&mut self.has_huge_pages, wants_huge_pages), wants_huge_pages) {
+            (false, true) => memory::allow_huge_pages(),
+            (true, false) => memory::avoid_huge_pages(),
+            _ => {}
+        }
+    }
+}
+
+/// Returns the bytes that the process needs of `limit`, or 0 if the system does not tell.
+fn resident_under(limit: u64) -> u64 {
+    let (anonymous, of_files) = crate::system::resident_parts().unwrap_or_default();
+    anonymous + of_files.min(limit / PROGRAM_PART)
+}
+
+/// Returns the bytes that the process leaves of `limit`. In the upper half it first returns its free memory.
+#[must_use]
+pub fn memory_left(limit: u64) -> u64 {
+    if resident_under(limit) > limit / 2 {
+        memory::purge();
+    }
+    limit.saturating_sub(resident_under(limit))
+}

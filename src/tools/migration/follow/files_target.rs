@@ -1,0 +1,390 @@
+//! Writes Redis' [files](super::files) to the node of this process, within the memory that the two share.
+//!
+//! A file is first loaded in its own order. If a dump does not fit like that, it is loaded again in passes: large keys
+//! come first, because each needs room while it is copied, and the keys that the eviction policy allows come last. Those
+//! that no longer fit are evicted before they are stored, so that no key is left incomplete.
+
+use std::{
+    fs::File,
+    io::{self, BufRead, BufReader, Seek as _},
+    path::Path,
+    slice,
+    sync::atomic::Ordering::Relaxed,
+};
+
+use base::record::STRONG_VALUE_SIZE_MAX;
+use client::{LeaderClient, Nodes, append_request};
+use data::{
+    command::eviction::Policy,
+    propagation::create_index,
+    rdb::{self, Key, Transfer, Unfit},
+    store::strong::FILES_SOURCE,
+};
+use tool::{
+    Failure,
+    output::{display_key, now_ms, size},
+};
+
+use super::{
+    commands::Translator,
+    copy::{Method, NewCopy},
+    files::Loaded,
+    halt::Halt,
+    report::Report,
+    selection::{Routes, Selection},
+    snapshot::Snapshot,
+    status,
+    writer::{BATCH_SIZE, Writer},
+};
+use crate::append_only_file::read_commands;
+
+/// A batch has at most the limit of the process divided by this, so that a full node still has room to run it. A key of
+/// more than that is large.
+const BATCH_PART: u64 = 512;
+/// A value or a command may take the memory that is left divided by this, because it is copied at least once.
+const VALUE_PART: u64 = 2;
+/// Evictable keys are written while the data have room for this many times the largest growth between two looks.
+const GROWTHS_LEFT: u64 = 2;
+
+/// The memory of the process that imports.
+#[derive(Clone, Copy)]
+pub struct ImportMemory {
+    /// The limit of the process in bytes, or `u64::MAX`.
+    pub limit: u64,
+    /// Returns the bytes that the process leaves of a limit.
+    pub left_of: fn(u64) -> u64,
+    /// Which keys of a dump may be evicted if it does not fit.
+    pub policy: Policy,
+    /// The `maxmemory` that the server will have, or 0.
+    pub memory_max: u64,
+}
+
+pub(super) struct Target<'a> {
+    nodes: &'a Nodes,
+    selection: &'a Selection,
+    pub(super) memory: ImportMemory,
+    client: LeaderClient<'a>,
+    routes: Routes,
+    report: Report,
+    writer: Writer<'a>,
+    copy: NewCopy<'a>,
+    /// Number of positions that `copy` has given to batches.
+    batches: u64,
+    /// The bytes that the next value may take.
+    value_size_max: u64,
+    evicted: u64,
+    pub(super) warnings: Vec<String>,
+}
+
+/// The keys that one pass over a dump loads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Pass {
+    is_evictable: bool,
+    is_large: bool,
+}
+
+/// What a dump contains. Keys that have expired are not counted.
+#[derive(Default)]
+struct Survey {
+    wall_ms: u64,
+    /// The numbers of the large keys, in the order of the file.
+    large: Vec<u64>,
+    /// The number of keys, by [`Pass::is_evictable`] and [`Pass::is_large`].
+    counts: [[u64; 2]; 2],
+}
+
+impl Survey {
+    /// Returns the pass that loads a key, or `None` if it has expired.
+    fn pass_of(&self, number: u64, key: &Key<'_>, policy: Policy) -> Option<Pass> {
+        let is_evictable =
+            policy.order.is_some() && (!policy.volatile || key.expires_at_ms.is_some());
+        let is_alive = key.expires_at_ms.is_none_or(|at_ms| at_ms > self.wall_ms);
+        is_alive.then(|| Pass { is_evictable, is_large: self.is_large(number) })
+    }
+
+    fn is_large(&self, number: u64) -> bool {
+        self.large.binary_search(&number).is_ok()
+    }
+
+    fn count(&mut self, pass: Pass) -> &mut u64 {
+        &mut self.counts[usize::from(pass.is_evictable)][usize::from(pass.is_large)]
+    }
+}
+
+/// The files in their own order. An error of the kind `OutOfMemory` means that the data don't fit.
+impl<'a> Target<'a> {
+    pub(super) fn begin(
+        nodes: &'a Nodes,
+        selection: &'a Selection,
+        memory: ImportMemory,
+    ) -> Result<Self, Failure> {
+        let mut client = LeaderClient::new(nodes);
+        client.call(&["FOLLOW", "START", FILES_SOURCE])?;
+        let shards = status::fetch(&mut client)?;
+        let mut writer = Writer::new(nodes, &shards[0], FILES_SOURCE);
+        writer.batch_size = (BATCH_SIZE as u64).min(memory.limit / BATCH_PART) as usize;
+        Ok(Self {
+            nodes,
+            selection,
+            memory,
+            client,
+            routes: Routes::new(&shards[0].slots, &shards),
+            report: Report::new("Redis".to_owned(), String::new(), false),
+            writer,
+            copy: NewCopy::new(nodes, selection, Method::Fill),
+            batches: 0,
+            value_size_max: memory.value_size_max(),
+            evicted: 0,
+            warnings: Vec::new(),
+        })
+    }
+
+    /// Loads a snapshot, commands, or the one followed by the others. Returns false if the commands are cut off.
+    pub(super) fn load(&mut self, path: &Path, is_snapshot: bool) -> io::Result<bool> {
+        let mut input = BufReader::new(File::open(path)?);
+        let start = input.fill_buf()?;
+        if is_snapshot || rdb::MAGICS.iter().any(|magic| start.starts_with(magic)) {
+            let mut transfer = Transfer::new(&mut input)?;
+            transfer.set_value_size_max(self.value_size_max);
+            while let Some(key) = transfer.next_key()? {
+                self.write_key(&key)?;
+                transfer.set_value_size_max(self.value_size_max);
+            }
+            self.write_definitions(&transfer.into_reader())?;
+        }
+        let is_whole = is_snapshot || self.write_commands(input)?;
+        self.commit().map(|()| is_whole)
+    }
+
+    pub(super) fn finish(mut self) -> Result<Loaded, Failure> {
+        self.client.call(&["FOLLOW", "STOP"])?;
+        let Self { report, evicted, warnings, .. } = self;
+        let (keys, commands) = (report.keys.load(Relaxed) + evicted, report.commands.load(Relaxed));
+        Ok(Loaded { keys, evicted, commands, warnings })
+    }
+
+    /// Returns the bytes of the data, and those at which the server will evict.
+    pub(super) fn data_size(&mut self) -> Result<(u64, u64), Failure> {
+        let info = self.client.call(&["INFO", "memory"])?;
+        let number = |name| info.info_field(name).and_then(|text| text.parse().ok()).unwrap_or(0);
+        let limits = [number("data_limit"), self.memory.memory_max].into_iter();
+        let limit = limits.filter(|limit| *limit > 0).min().unwrap_or(u64::MAX);
+        Ok((number("mem_counted_for_evict"), limit))
+    }
+
+    fn snapshot(&mut self) -> Snapshot<'_, 'a> {
+        Snapshot {
+            selection: self.selection,
+            routes: &self.routes,
+            report: &self.report,
+            writers: slice::from_mut(&mut self.writer),
+            copy: self.copy,
+            keys: 0,
+            batches: self.batches,
+            string_size_max: (self.memory.limit / BATCH_PART) as usize,
+        }
+    }
+
+    fn write_key(&mut self, key: &Key<'_>) -> io::Result<()> {
+        if matches!(key.content, Err(Unfit::TooLarge))
+            && self.value_size_max < STRONG_VALUE_SIZE_MAX as u64
+        {
+            let (name, room) = (display_key(key.name), size(self.value_size_max));
+            let text =
+                format!("the key \"{name}\" is larger than the {room} that are left to copy it");
+            return Err(io::Error::new(io::ErrorKind::OutOfMemory, text));
+        }
+        let mut snapshot = self.snapshot();
+        let (written, batches) = (snapshot.take(key), snapshot.batches);
+        if std::mem::replace(&mut self.batches, batches) != batches {
+            self.value_size_max = self.memory.value_size_max();
+        }
+        written.map_err(error_of)
+    }
+
+    /// Writes the libraries and the search indexes of a snapshot that has been read to its end.
+    fn write_definitions(&mut self, file: &rdb::Reader<&mut dyn BufRead>) -> io::Result<()> {
+        let libraries = self.snapshot().library_commands(&file.libraries, file.libraries_too_large);
+        let commands = self.writer.commands_in(0);
+        commands.extend(libraries.map_err(error_of)?);
+        file.indexes.definitions.iter().for_each(|index| create_index(index, commands));
+        self.commit()?;
+        self.warnings.extend(file.indexes.left_out());
+        Ok(())
+    }
+
+    /// Returns false if the commands are cut off.
+    fn write_commands(&mut self, mut input: BufReader<File>) -> io::Result<bool> {
+        let Self { selection, routes, report, writer, copy, batches, memory, .. } = self;
+        let (mut translator, mut is_whole) = (Translator::new(selection, routes, report, 0), true);
+        let offset = input.stream_position()?;
+        let ends_well = read_commands(input, offset, |args, raw| {
+            // The translator, the batch and the request each have a copy.
+            if raw.len() > BATCH_SIZE && 2 * raw.len() as u64 > memory.value_size_max() {
+                let text = format!("a command of {} is too large", size(raw.len() as u64));
+                return Err(io::Error::new(io::ErrorKind::OutOfMemory, text));
+            }
+            is_whole = translator.add(args, raw).map_err(error_of)?;
+            if is_whole {
+                translator
+                    .hand_over(|_, db, command| writer.commands_in(db).extend_from_slice(command));
+            }
+            if writer.is_full() {
+                *batches += 1;
+                writer.send(&copy.position(batches)).map_err(error_of)?;
+            }
+            Ok(())
+        })?;
+        Ok(is_whole && ends_well)
+    }
+
+    fn commit(&mut self) -> io::Result<()> {
+        self.batches += 1;
+        self.writer.commit(&self.copy.position(&self.batches)).map_err(error_of)
+    }
+}
+
+/// A dump in passes.
+impl Target<'_> {
+    /// Loads a dump again after `error`, unless another order or eviction can't help.
+    pub(super) fn load_again(&mut self, path: &Path, error: io::Error) -> io::Result<()> {
+        let mut survey = self.survey(path)?;
+        if survey.large.is_empty() && survey.counts[1] == [0, 0] {
+            return Err(error);
+        }
+        self.reconnect()?;
+        for db in self.selection.databases.values() {
+            append_request(&["FLUSHDB"], self.writer.commands_in(*db));
+        }
+        append_request(&["FOLLOW", "DROPINDEXES"], self.writer.commands_in(0));
+        self.commit()?;
+        self.report.keys.store(0, Relaxed);
+        let passes = [(false, true), (false, false), (true, false), (true, true)];
+        for pass in passes.map(|(is_evictable, is_large)| Pass { is_evictable, is_large }) {
+            // The pass of the small keys that must stay also writes the libraries and indexes.
+            if *survey.count(pass) > 0 || !(pass.is_evictable || pass.is_large) {
+                let stored = self.load_pass(path, &survey, pass)?;
+                self.evicted += *survey.count(pass) - stored;
+            }
+        }
+        Ok(())
+    }
+
+    fn survey(&self, path: &Path) -> io::Result<Survey> {
+        let mut survey = Survey { wall_ms: now_ms(), ..Survey::default() };
+        let mut input = BufReader::new(File::open(path)?);
+        let (mut transfer, mut number) = (Transfer::new(&mut input)?, 0);
+        transfer.set_value_size_max(self.memory.limit / BATCH_PART);
+        while let Some(key) = transfer.next_key()? {
+            survey.large.extend(matches!(key.content, Err(Unfit::TooLarge)).then_some(number));
+            if let Some(pass) = survey.pass_of(number, &key, self.memory.policy) {
+                *survey.count(pass) += 1;
+            }
+            number += 1;
+        }
+        Ok(survey)
+    }
+
+    /// Returns the number of keys that the pass has stored.
+    fn load_pass(&mut self, path: &Path, survey: &Survey, pass: Pass) -> io::Result<u64> {
+        let mut input = BufReader::new(File::open(path)?);
+        let (mut transfer, mut stored) = (Transfer::new(&mut input)?, 0);
+        let mut fill = Fill {
+            data: self.data_size().map_err(other)?.0,
+            growth: self.writer.batch_size as u64,
+        };
+        if pass.is_evictable && !self.has_room(&mut fill)? {
+            return Ok(0);
+        }
+        self.value_size_max = self.memory.value_size_max();
+        for number in 0.. {
+            let is_read = pass.is_large && survey.is_large(number);
+            let small = self.memory.limit / BATCH_PART;
+            transfer.set_value_size_max(if is_read { self.value_size_max } else { small });
+            let Some(key) = transfer.next_key()? else { break };
+            if survey.pass_of(number, &key, self.memory.policy) != Some(pass) {
+                continue;
+            } else if !pass.is_evictable {
+                self.write_key(&key)?;
+                stored += 1;
+                continue;
+            }
+            let batches = self.batches;
+            stored += u64::from(self.write_evictable(&key, pass)?);
+            if !pass.is_large && self.batches != batches && !self.has_room(&mut fill)? {
+                return Ok(stored);
+            }
+        }
+        if !(pass.is_evictable || pass.is_large) {
+            self.write_definitions(&transfer.into_reader())?;
+        }
+        self.commit().map(|()| stored)
+    }
+
+    /// Returns whether the key was written. A large one that does not fit is deleted again.
+    fn write_evictable(&mut self, key: &Key<'_>, pass: Pass) -> io::Result<bool> {
+        if !pass.is_large {
+            return self.write_key(key).map(|()| true);
+        }
+        let (data, limit) = self.data_size().map_err(other)?;
+        if !key.content.as_ref().is_ok_and(|value| data + value.size() as u64 <= limit) {
+            return Ok(false);
+        }
+        match self.write_key(key).and_then(|()| self.commit()) {
+            Err(error) if error.kind() == io::ErrorKind::OutOfMemory => self.reconnect()?,
+            Err(error) => return Err(error),
+            Ok(()) if self.data_size().map_err(other)?.0 <= limit => return Ok(true),
+            Ok(()) => {}
+        }
+        self.report.keys.fetch_sub(1, Relaxed);
+        append_request(&[b"DEL", key.name], self.writer.commands_in(key.db as u8));
+        self.commit().map(|()| false)
+    }
+
+    /// Waits for the keys that were written, and returns whether another batch of them will fit.
+    fn has_room(&mut self, fill: &mut Fill) -> io::Result<bool> {
+        self.commit()?;
+        let (data, limit) = self.data_size().map_err(other)?;
+        *fill = Fill { data, growth: fill.growth.max(data.saturating_sub(fill.data)) };
+        Ok(data + GROWTHS_LEFT * fill.growth <= limit)
+    }
+
+    /// Goes on from the last batch that the node has applied. The later ones fail, because of their positions.
+    fn reconnect(&mut self) -> io::Result<()> {
+        let (shards, batch_size) =
+            (status::fetch(&mut self.client).map_err(other)?, self.writer.batch_size);
+        self.writer = Writer::new(self.nodes, &shards[0], FILES_SOURCE);
+        self.writer.batch_size = batch_size;
+        Ok(())
+    }
+}
+
+/// The bytes of the data at the last look, and the most that they have grown between two looks.
+struct Fill {
+    data: u64,
+    growth: u64,
+}
+
+impl ImportMemory {
+    fn value_size_max(&self) -> u64 {
+        ((self.left_of)(self.limit) / VALUE_PART).max(self.limit / BATCH_PART)
+    }
+}
+
+fn other(failure: Failure) -> io::Error {
+    io::Error::other(failure.to_string())
+}
+
+fn error_of(halt: Halt) -> io::Error {
+    if matches!(halt, Halt::Full(_)) {
+        return io::Error::new(io::ErrorKind::OutOfMemory, "there is no room for more");
+    }
+    let text = Failure::from(halt).to_string();
+    // Advice with flags is for `import --follow`.
+    io::Error::other(match text.rsplit_once("; ").filter(|(_, advice)| advice.contains(" --")) {
+        Some((why, _)) => {
+            format!("{why}; to copy the rest, start with another dir and run `quorate import`")
+        }
+        None => text,
+    })
+}
