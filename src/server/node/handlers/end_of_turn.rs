@@ -231,10 +231,11 @@ impl Node {
 
     pub(crate) fn tick(&mut self, now: Now) {
         let timeout = self.setup.timing.silence;
-        self.monitoring.observer.reach.log_obstacle(now.mono, self.cluster.obstacle(), timeout);
+        let obstacle = self.cluster.obstacle().filter(|_| !self.is_too_small());
+        self.monitoring.observer.reach.log_obstacle(now.mono, obstacle, timeout);
         self.maybe_join_repair(now);
         let is_stopping = self.stopping.draining.is_some();
-        if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off {
+        if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off && !self.is_too_small() {
             self.monitoring.observer.reach.look(now.mono, &self.members, &self.peers, timeout);
         }
         self.with_leaderless(|replica, log, quorum, gc, _| {
