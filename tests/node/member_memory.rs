@@ -1,6 +1,6 @@
 //! Members with different limits of their processes (`docs/internals/memory.md`). The limits are scaled down.
 
-use base::{probe::Mutant, protocol::Protocol};
+use base::{limits::Limits, probe::Mutant, protocol::Protocol};
 use node::Measured;
 use serde_json::Value;
 
@@ -24,7 +24,8 @@ struct Members {
 impl Members {
     /// Returns three large members, and their indexes with the leader first.
     fn three(policy: &'static str) -> (Self, [usize; 3]) {
-        let members = Self::on(Stage::new(1, 3), policy);
+        let limits = Limits { entries_window: 100_000, entry_piece: 25_000, ..Limits::DEFAULT };
+        let members = Self::on(Stage::with(1, 3, limits), policy);
         let (leader, [first, second]) = (members.stage.leader(0), members.stage.followers(0));
         (members, [leader, first, second])
     }

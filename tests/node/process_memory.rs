@@ -119,9 +119,10 @@ fn the_smallest_member_limits_the_data() {
         node.handle_measured(now, Measured { allowed_bytes: Some(LIMIT), ..Measured::default() });
         stage.run(200);
         assert!(fill(stage, other, 250) > 100);
-        peak(stage, &[small], 100)
+        assert!(peak(stage, &[small], 100) < LIMIT);
+        stage.cluster.node(small).expect("the node is up").is_too_small()
     });
-    assert!(right < HELD_MAX && wrong > LIMIT, "{right} {wrong}");
+    assert!(!right && wrong, "only with the bug do the data outgrow that member");
 }
 
 #[test]

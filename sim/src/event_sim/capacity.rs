@@ -45,9 +45,13 @@ impl World<'_> {
         let used = self.used_in_cluster_of(node);
         let limit = match room {
             None => MemoryLimit::default(),
-            Some(Room::None) => MemoryLimit { bytes: 1, evicts: false },
-            Some(Room::Little) => MemoryLimit { bytes: used + LITTLE_BYTES, evicts: false },
-            Some(Room::ByEviction) => MemoryLimit { bytes: used.max(LITTLE_BYTES), evicts: true },
+            Some(Room::None) => MemoryLimit { bytes: 1, evicts: false, of_replay: 0 },
+            Some(Room::Little) => {
+                MemoryLimit { bytes: used + LITTLE_BYTES, evicts: false, of_replay: 0 }
+            }
+            Some(Room::ByEviction) => {
+                MemoryLimit { bytes: used.max(LITTLE_BYTES), evicts: true, of_replay: 0 }
+            }
         };
         self.case
             .cluster_of(node)
@@ -55,7 +59,7 @@ impl World<'_> {
     }
 
     pub(super) fn set_max_memory(&mut self, id: usize, bytes: u64, evicts: bool) {
-        self.hosts[id].memory_limit = MemoryLimit { bytes, evicts };
+        self.hosts[id].memory_limit = MemoryLimit { bytes, evicts, of_replay: 0 };
         self.on_capacity_changed(id);
     }
 
@@ -84,7 +88,7 @@ impl World<'_> {
     pub(super) fn report_capacity(&mut self, id: usize) {
         let (now, host) = (self.now(id), &mut self.hosts[id]);
         let Some(node) = host.node.as_mut() else { return };
-        let MemoryLimit { bytes, evicts } = host.memory_limit;
+        let MemoryLimit { bytes, evicts, .. } = host.memory_limit;
         if node.settings().memory_max != bytes {
             let policy = Policy { order: evicts.then_some(Order::Lru), volatile: evicts };
             let caches = "0".parse().expect("it stands for all strong databases");
@@ -233,7 +237,7 @@ impl World<'_> {
             Resource::Memory | Resource::Process => {
                 // Nodes with the same keys may count different sizes, and the leader decides by its own.
                 let bytes = node.databases().resident_bytes().0 + room;
-                host.memory_limit = MemoryLimit { bytes, evicts: false };
+                host.memory_limit = MemoryLimit { bytes, evicts: false, of_replay: 0 };
                 // A standby also takes all that the shards of its source have room for.
                 EXCESS + sources as u64 * (room + EXCESS)
             }

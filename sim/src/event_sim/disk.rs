@@ -405,9 +405,9 @@ impl World<'_> {
         let (segment_size, mut mode) = (self.case.config.disks.segment_size, Mode::Normal);
         loop {
             let mut node = self.new_node(id, NodeConfig { seed, ..config.clone() });
-            let drive = &mut self.hosts[id].drive;
+            let Host { drive, memory_limit, .. } = &mut self.hosts[id];
             let was_closed = drive.is_closed();
-            let mut replay = |entry: Entry<'_>| node.recover(entry);
+            let mut replay = |entry: Entry<'_>| memory_limit.replay(&mut node, entry);
             match drive.open(&home, now.wall_ms, &mode, segment_size, disaster, &mut replay) {
                 Ok(found) => {
                     drive.rotten.clear();

@@ -127,6 +127,18 @@ pub(super) struct MemoryLimit {
     pub(super) bytes: u64,
     /// Whether keys with an expiry are evicted from the strong databases.
     pub(super) evicts: bool,
+    /// The limit of the process while it replays its files, or 0 for none.
+    pub(super) of_replay: u64,
+}
+
+impl MemoryLimit {
+    /// Passes an entry of its files to a starting node.
+    pub(super) fn replay(self, node: &mut Node, entry: log::Entry<'_>) {
+        match self.of_replay {
+            0 => node.recover(entry),
+            limit => _ = node::Replaying::new(node, limit).take(entry),
+        }
+    }
 }
 
 impl Routes {

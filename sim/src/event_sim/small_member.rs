@@ -81,7 +81,7 @@ pub(super) fn run(world: &mut World<'_>, choice: usize, limit: u64) -> Result<()
         return Ok(());
     }
 
-    run.small_limit = limit;
+    (run.small_limit, run.world.hosts[small].memory_limit.of_replay) = (limit, limit);
     run.world.start(small);
     let keeps_limit =
         |node: &Node| data_max(node) > limit || node.settings().process_limit == limit;

@@ -262,7 +262,8 @@ impl Budget {
         let (room, free, is_short) = (self.room(), self.free(), self.is_short());
         let queue_max = (free / QUEUES).clamp(room / QUEUE_MIN_PART, room / QUEUE_PART);
         let allowance = Allowance {
-            unsettled: queue_max,
+            // Every member holds these entries.
+            unsettled: queue_max.min(self.smallest_room() / QUEUE_PART),
             kept: if is_short || demand.is_input_waiting { 0 } else { room / 8 },
             kept_for_snapshot: if is_short { queue_max } else { room / 4 },
             received: (self.unused() + demand.receiving) / 3,

@@ -98,6 +98,8 @@ pub(crate) struct Own {
     pub(crate) id: NodeId,
     pub(crate) limit: u64,
     pub(crate) data: DataSize,
+    /// The bytes of the entries that are not applied yet, such as the first pieces of a large one.
+    pub(crate) unapplied: u64,
     pub(crate) quorums: Quorums,
     /// Whether some member runs a release that always goes by the smallest limit.
     pub(crate) has_earlier_release: bool,
@@ -132,7 +134,7 @@ pub(crate) struct MemberMemory {
     /// What the peers have lately reported, and when.
     usages: BTreeMap<NodeId, (Usage, Instant)>,
     own: Verdict,
-    /// The bytes of the cluster's data and of this node's, at the last judgement.
+    /// The bytes of the cluster's data and of this node's with its unapplied entries, at the last judgement.
     cluster_bytes: u64,
     own_bytes: u64,
     /// Whether this node's data outgrow its memory on their way to the cluster's, which fit.
@@ -230,8 +232,10 @@ impl MemberMemory {
         let is_too_small = is_over && self.is_outvoted(own.limit, own);
         self.has_changed |= is_too_small != self.own.is_too_small;
         self.own = Verdict { is_too_small, limit: own.limit };
-        let has_grown = own.data.bytes > std::mem::replace(&mut self.own_bytes, own.data.bytes);
-        self.needs_snapshot |= has_grown && !is_over && exceeds(own.data.bytes, own.limit, false);
+        // An entry is still in memory when its changes have become data.
+        let bytes = own.data.bytes + 2 * own.unapplied;
+        let has_grown = bytes > std::mem::replace(&mut self.own_bytes, bytes);
+        self.needs_snapshot |= has_grown && !is_over && exceeds(bytes, own.limit, false);
     }
 
     /// Whether a quorum has larger shares than a process with this limit, by more than [`ENTERING_PART`] allows. A
@@ -290,7 +294,14 @@ mod tests {
             members.on_usage(Instant::ZERO, NodeId(id), usage);
         }
         let (limit, quorums) = (limits[0] * MIB, Quorums::any(limits.len() / 2 + 1, count));
-        members.judge(Own { id: NodeId(0), limit, data, quorums, has_earlier_release: false });
+        members.judge(Own {
+            id: NodeId(0),
+            limit,
+            data,
+            unapplied: 0,
+            quorums,
+            has_earlier_release: false,
+        });
         let is_too_small = |id: &u16| match id {
             0 => members.is_too_small(),
             _ => members.is_peer_too_small(NodeId(*id)),

@@ -29,6 +29,7 @@ pub(super) fn judge(node: &mut Node) {
         id: node.members.me(),
         limit: node.capacity.budget.limit(),
         data: data_size(node),
+        unapplied: node.raft().size_after(node.strong.log().committed().index),
         quorums: node.peers.quorums,
         has_earlier_release: node.cluster.own_protocol() < PROTOCOL
             || node.members.peers().any(is_earlier),
