@@ -89,7 +89,7 @@ impl MemoryReport {
         planned.min(self.ceiling).max(1)
     }
 
-    fn margin(self) -> u64 {
+    pub(super) fn margin(self) -> u64 {
         (self.limit / MARGIN_PART).max(MARGIN_MIN.min(self.limit / RESERVE_PART))
     }
 
@@ -291,7 +291,8 @@ impl Budget {
         let (room, free, is_short) = (self.room(), self.free(), self.is_short());
         let queue_max = (free / QUEUES).clamp(room / QUEUE_MIN_PART, room / QUEUE_PART);
         let allowance = Allowance {
-            unsettled: queue_max,
+            // Every member holds these entries.
+            unsettled: queue_max.min(self.smallest_room() / QUEUE_PART),
             kept: if is_short || demand.is_input_waiting { 0 } else { room / 8 },
             kept_for_snapshot: if is_short { queue_max } else { room / 4 },
             received: (self.unused() + demand.receiving) / 3,

@@ -3,6 +3,7 @@
 //! This module owns no state. It fills the ledger from the components, and gives each one the share of the room that
 //! the budget has computed.
 
+use super::member_memory;
 use crate::{
     LinkId, Node,
     capacity::{
@@ -33,6 +34,7 @@ impl Node {
             let counted = counted(self.databases());
             self.capacity.budget.on_resident(now.mono, resident_bytes, counted);
             self.capacity.watch.is_on = true;
+            self.capacity.loads.resident = resident_bytes;
         }
     }
 
@@ -53,6 +55,12 @@ impl Node {
     #[must_use]
     pub fn read_size_max(&self, link: LinkId) -> usize {
         self.clients.table.read_size_max(link)
+    }
+
+    /// Whether this node has disconnected because its memory does not hold the data of its cluster.
+    #[must_use]
+    pub const fn is_too_small(&self) -> bool {
+        self.capacity.budget.members.is_too_small()
     }
 
     /// Returns the bytes of data and buffers that the node holds.
@@ -82,6 +90,7 @@ impl Node {
 
     /// Tells the peers what this node has room for.
     pub(crate) fn report_memory(&mut self) {
+        member_memory::report(self);
         let (budget, peers) = (&mut self.capacity.budget, &mut self.peers);
         budget.members.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
         budget.neighbours.follow_peers(peers.in_reach());
@@ -113,7 +122,8 @@ impl Node {
         self.follow_data_limit();
     }
 
-    fn follow_data_limit(&mut self) {
+    pub(super) fn follow_data_limit(&mut self) {
+        member_memory::judge(self);
         let data_max = self.capacity.budget.data_max();
         self.setup.settings.process_data_max = data_max;
         let lowest = data_max.min(self.capacity.budget.neighbours.growth_max().unwrap_or(u64::MAX));
@@ -128,6 +138,7 @@ impl Node {
     pub(crate) fn maybe_share_memory(&mut self, now: Now) {
         if self.capacity.watch.is_on || self.clients.table.has_large_inputs() {
             self.share_memory(now);
+            member_memory::follow_verdicts(self, now);
         }
     }
 
@@ -137,6 +148,7 @@ impl Node {
             return self.lift_shares(now);
         }
         self.capacity.budget.ledger = self.ledger();
+        let declines_snapshots = super::loading::watch_snapshot(self, now);
         self.close_slow_readers();
         self.follow_data_limit();
         let is_input_waiting = self.admit_inputs(now);
@@ -146,13 +158,16 @@ impl Node {
 
         let unsent = if self.raft().leads().is_some() { self.links.unsent_size() } else { 0 };
         let windows = self.setup.limits.entries_window * (self.members.len() as u64 - 1);
-        let shares = self.capacity.budget.shares(Demand {
+        let mut shares = self.capacity.budget.shares(Demand {
             saved: self.tables.old_values.saved_size().map(|size| size as u64),
             receiving: self.strong.replicator.post.begun_size() as u64,
             // What the links hold beyond the windows of entries are mostly replies to the reads of followers that lag.
             unsent_replies: (unsent as u64).saturating_sub(windows),
             is_input_waiting,
         });
+        // The next leader runs the writes that wait.
+        shares.allowance.holds_writes |=
+            self.capacity.budget.members.is_too_small() && self.raft().leads().is_some();
         let (allowance, watch) = (shares.allowance, &mut self.capacity.watch);
         watch.is_on = allowance.holds_writes
             || allowance.holds_attempts
@@ -161,6 +176,7 @@ impl Node {
         watch.due_at = (is_input_waiting || allowance.holds_writes).then(|| now.mono + RETRY);
         self.setup.shares = shares;
         self.strong.set_allowance(allowance);
+        self.strong.replicator.declines_snapshots = declines_snapshots;
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
         self.drop_stalled_snapshots(now, allowance.holds_writes);
     }
@@ -169,6 +185,7 @@ impl Node {
     fn lift_shares(&mut self, now: Now) {
         (self.capacity.watch, self.setup.shares) = (Watch::default(), Shares::default());
         self.strong.set_allowance(self.setup.shares.allowance);
+        self.strong.replicator.declines_snapshots = false;
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
         self.clients.table.set_room(usize::MAX, usize::MAX, 0);
         let (all, timing) = (u64::MAX / 8, &self.setup.timing);
