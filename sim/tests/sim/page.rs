@@ -74,8 +74,8 @@ fn the_page_of_a_run_is_the_same_twice() {
 #[test]
 fn the_page_agrees_with_the_trace() {
     for seed in [1, 2, 3] {
-        // A report does not list the replies to sessions, so they could not be counted below.
-        let case = Case { sessions: Vec::new(), ..Case::draw(seed) };
+        // A report does not list the replies to sessions and about roles, so they could not be counted below.
+        let case = Case { sessions: Vec::new(), roles: None, ..Case::draw(seed) };
         let (report, recording) = run_recorded(&case);
         let data = data(&html(&case, &report, &recording));
         let nodes = case.config.nodes as u64;
