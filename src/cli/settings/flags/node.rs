@@ -54,7 +54,7 @@ pub(crate) struct NodeFlags {
     /// Copy the history here, or to s3://BUCKET/PREFIX [default: none]
     ///
     /// The directory must exist. The node keeps a copy of its log and checkpoints in a subfolder, about a second behind
-    /// and for as long as --keep-history says. S3 needs the usual AWS_* variables.
+    /// and for as long as --keep-history says. S3 needs the usual AWS_* variables, and goes by --keep-archive.
     #[arg(long, value_name = "DIR")]
     archive: Option<PathBuf>,
 
