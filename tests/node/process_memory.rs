@@ -285,6 +285,7 @@ fn set_limit(stage: &mut Stage, id: usize, limit: u64) {
 fn a_checkpoint_replaces_files_that_exceed_a_lowered_limit() {
     let stage = &mut with_limits(&[10 * LIMIT]);
     assert_eq!(fill(stage, 0, 170), 170);
+    set_limit(stage, 0, 10 * LIMIT);
     let keys = String::from_iter((0..60).map(|key| format!(" {key}")));
     assert_eq!(stage.ask(0, &format!("DEL{keys}")), ":60");
     for (limit, is_replaced) in [(2 * LIMIT, false), (LIMIT, true)] {

@@ -10,7 +10,7 @@ use super::{
     net::{Owner, Segment},
 };
 use crate::{
-    case::{Burst, LargeWrite, Oversized},
+    case::{Burst, Grouping, LargeWrite, Oversized},
     dialect::bursts,
     node_config::member_config,
     oracle::{Failure, Kind},
@@ -18,6 +18,8 @@ use crate::{
 
 /// Number of round trips for which the crowd is watched.
 const ROUND_TRIPS: u64 = 20;
+/// Number of writes after the crowd. Together they have twice the limit.
+const OVERWRITES: u64 = 60;
 
 /// Limits the memory of every process, and lets the crowd in.
 pub(super) fn crowd_processes(world: &mut World<'_>, oversized: &Oversized) -> Result<(), Failure> {
@@ -68,8 +70,20 @@ pub(super) fn crowd_processes(world: &mut World<'_>, oversized: &Oversized) -> R
         world.advance(step_ms)?;
         readers.iter().for_each(|end| _ = world.net.read(*end, usize::MAX));
     }
+    lengthen_logs(world, limit, step_ms)?;
+    fitting.iter().try_for_each(|id| check_start(world, *id, limit))?;
     let broken = world.broken.as_ref();
     broken.map_or(Ok(()), |detail| Err(Failure::new(Kind::Safety, "process memory", detail)))
+}
+
+/// Overwrites one key until the logs may be larger than the limit.
+fn lengthen_logs(world: &mut World<'_>, limit: u64, step_ms: u64) -> Result<(), Failure> {
+    let Some((node, end, _)) = world.call_any(0, Owner::Nobody) else { return Ok(()) };
+    let (write, grouping) = (LargeWrite::Overwrite, Grouping::Pipeline);
+    let (size, count) = (2 * limit / OVERWRITES, OVERWRITES);
+    let burst = &Burst { node, db: 9, write, grouping, size, count };
+    world.net.transmit(end, Segment::Bytes(bursts::encode(burst, usize::MAX)));
+    world.advance(OVERWRITES * step_ms)
 }
 
 /// Checks that a node could start from what its disk has now, within the limit under which it runs.
@@ -79,7 +93,7 @@ fn check_start(world: &World<'_>, id: usize, limit: u64) -> Result<(), Failure> 
         (world.now(id), member_config(world.case, id, running.members().clone(), 0));
     let (home, mut node) = (Home::of(&config.members, config.slots), Node::new(config, now));
     let (mut medium, mut replaying) =
-        (world.hosts[id].drive.medium.clone(), Replaying::new(&mut node, limit));
+        (world.hosts[id].drive.medium.clone(), Replaying::new(&mut node, limit, now.wall_ms));
     medium.set_fault(None);
     let (mut most, mut is_refused) = (0, false);
     let mut replay = |entry: Entry<'_>| {

@@ -13,7 +13,7 @@ use super::{
 
 /// Bytes read at once: enough to make system calls cheap compared with the checksum.
 const CHUNK: usize = 256 * 1024;
-/// The window shrinks if it is this many times larger than needed, because the data of later frames may need its memory.
+/// The window shrinks if it is this many times larger than needed, because later data may need its memory.
 const SPARE_FACTOR: usize = 8;
 /// A search may checksum this many bytes plus twice the size of the file.
 const BUDGET_MIN: u64 = 1024 * 1024;

@@ -223,16 +223,7 @@ pub fn open_while<D: Disk>(
     let mut files = Files::of(&disk.names()?, false);
     let segments = files.segments.len() as u64;
     let checkpoint = files.checkpoints.last().map(|checkpoint| checkpoint.first);
-    let mut visit = |_: &mut D, entry: Entry<'_>| -> Result<(), DiskError> {
-        replay(entry);
-        Ok(())
-    };
-    let scan =
-        Scan::run_while(disk, home.owner(), &mut files, &mut visit, progress, &|_| goes_on())?;
-    if !goes_on() {
-        return Err(OpenError::Stopped);
-    }
-    require_intact(&scan)?;
+    let scan = replay_intact(disk, home.owner(), &mut files, replay, progress, goes_on)?;
     if *mode == Mode::Normal {
         remove_unfinished(disk, &names)?;
     }
@@ -279,14 +270,30 @@ fn remove_unfinished<D: Disk>(disk: &mut D, names: &[String]) -> Result<(), Disk
     names.iter().filter(is_unfinished).try_for_each(|name| disk.remove(name))
 }
 
-fn require_intact(scan: &Scan) -> Result<(), OpenError> {
+/// Replays the files. Fails if they are damaged, or `goes_on` returns false.
+fn replay_intact<D: Disk>(
+    disk: &mut D,
+    owner: Owner,
+    files: &mut Files<D::File>,
+    replay: &mut dyn FnMut(Entry<'_>),
+    progress: &mut dyn FnMut(Progress),
+    goes_on: &dyn Fn() -> bool,
+) -> Result<Scan, OpenError> {
+    let mut visit = |_: &mut D, entry: Entry<'_>| -> Result<(), DiskError> {
+        replay(entry);
+        Ok(())
+    };
+    let scan = Scan::run_while(disk, owner, files, &mut visit, progress, &|_| goes_on())?;
+    if !goes_on() {
+        return Err(OpenError::Stopped);
+    }
     if let Some(refusal) = scan.refusal() {
         return Err(OpenError::Refused(refusal.clone()));
     }
     if !scan.findings.is_empty() {
-        return Err(OpenError::Damage(scan.findings.clone()));
+        return Err(OpenError::Damage(scan.findings));
     }
-    Ok(())
+    Ok(scan)
 }
 
 /// Which node the directory belongs to.

@@ -2,9 +2,9 @@
 //! handling of operator requests. It knows nothing of the operating system: it has no socket, file or thread, and reads
 //! the time only through its driver.
 //!
-//! A driver replays the log ([`Replaying`], `recovered`), then reports events (`handle_*`) in turns. [`turn::finish_turn`]
-//! ends each turn: it collects bytes for links, batches for the log and [`Action`]s. The same inputs in the same order
-//! always give the same outputs.
+//! A driver replays the log ([`Replaying`], `recovered`), then reports events (`handle_*`) in turns.
+//! [`turn::finish_turn`] ends each turn: it collects bytes for links, batches for the log and [`Action`]s. The same
+//! inputs in the same order always give the same outputs.
 //!
 //! A [`Node`] consists of components that own their state. Three folders work on all of them and own nothing:
 //! `commands` executes the requests of clients, `handlers` passes all other events between the components, and `admin`

@@ -31,8 +31,8 @@ pub use compare::Compare;
 pub use cut_over::CutOverOptions;
 pub use follow::{
     Observer,
-    files::{Loaded, RedisFiles},
-    files_target::ImportMemory,
+    files::RedisFiles,
+    files_target::{ImportMemory, Loaded},
     source::SentinelAccess,
 };
 pub use import::Import;

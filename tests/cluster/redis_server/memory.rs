@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use super::{Place, stop};
-use crate::common::{Client, Process, wait_until};
+use crate::common::{Client, Nodes, Process, wait_until};
 
 const LIMIT: u64 = 128 << 20;
 const LIMITED: &str = "--max-process-memory 128mb";
@@ -107,4 +107,22 @@ fn an_import_evicts_only_whole_keys_that_the_policy_allows_and_counts_them() {
     let report = format!("evicted {} keys of the 9002 in ", 9002 - kept);
     wait_until(&report, || server.logged().contains(&report));
     assert_was_within_limit(&server);
+}
+
+#[test]
+fn expired_values_of_the_eventual_database_do_not_fill_a_start() {
+    let mut nodes = Nodes::start_with(1, &["--max-process-memory", "128mb", "--fsync", "everysec"]);
+    nodes.db = 2;
+    let (mut client, value) = (nodes.client(0), "v".repeat(SIZE));
+    assert_eq!(client.ask("SET lasting v EX 9999"), "OK");
+    for round in 0..11 {
+        client.pipeline(&Vec::from_iter(
+            (0..1000).map(|key| format!("SET {round}:{key} {value} PX 50\n")),
+        ));
+        client.wait_for("DBSIZE", "1");
+    }
+    nodes.kill(0);
+    nodes.restart(0);
+    nodes.client(0).wait_for("GET lasting", "v");
+    assert_was_within_limit(nodes.process(0));
 }

@@ -478,8 +478,8 @@ fn catch_up_problem(node: &Node) -> Option<String> {
                 .to_owned(),
         );
     }
-    if let Some(text) = node.capacity.loads.problem() {
-        return Some(text);
+    if let Some(overflow) = node.capacity.loads.refused_snapshot() {
+        return Some(crate::handlers::loading::describe_refusal(overflow));
     }
     (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum())
         .then(|| {

@@ -7,7 +7,6 @@
 use base::time::{Instant, Millis};
 
 use super::budget::MemoryReport;
-use crate::monitoring::problems::size;
 
 /// Loading ends once less than the limit divided by this is left, as the driver measures it.
 const LEFT_MIN_PART: u64 = 32;
@@ -15,7 +14,7 @@ const LEFT_MIN_PART: u64 = 32;
 /// which full data leave.
 const KEPT_PART: u64 = 192;
 /// How long a member declines snapshots after one did not fit, unless its limit rises. The data may shrink meanwhile.
-const SNAPSHOT_PAUSE: Millis = Millis(30_000);
+pub(crate) const SNAPSHOT_PAUSE: Millis = Millis(30_000);
 
 /// Data that did not fit in the process. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,11 +35,10 @@ impl Overflow {
     }
 }
 
-impl std::fmt::Display for Overflow {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let [data, used, limit] = [self.data, self.used, self.limit].map(size);
-        write!(f, "with {data} of data the process took {used}, and its limit is {limit}")
-    }
+/// Returns the bytes of data that a start is expected to be able to load. A running node keeps its data below that.
+pub(crate) fn loadable(limit: u64) -> u64 {
+    let report = MemoryReport::unmeasured(limit);
+    if limit == 0 { u64::MAX } else { limit - report.margin() - report.unlisted }
 }
 
 /// Returns the bytes of applied entries that stay in memory during a replay.
@@ -70,8 +68,7 @@ impl Loads {
     /// Whether the files hold more than the next start may be able to load, and a checkpoint would end that. This
     /// happens when the limit has fallen, and keys have been evicted or deleted since.
     pub(crate) fn wants_checkpoint(&self, limit: u64, data: u64) -> bool {
-        let report = MemoryReport::unmeasured(limit);
-        limit > 0 && (data..self.peak).contains(&(limit - report.margin() - report.unlisted))
+        (data..self.peak).contains(&loadable(limit))
     }
 
     pub(crate) const fn on_snapshot_refused(&mut self, now: Instant, overflow: Overflow) {
@@ -87,15 +84,8 @@ impl Loads {
         self.refused.is_some_and(|(it, at)| now < at + SNAPSHOT_PAUSE && !has_risen(it.limit))
     }
 
-    /// Describes the refusal of the last snapshot, and what to do.
-    pub(crate) fn problem(&self) -> Option<String> {
-        let (overflow, _) = self.refused?;
-        Some(format!(
-            "the leader's snapshot does not fit in memory: {overflow}. This node has kept its files, and tries again \
-             every {} s; give it as much memory as the other members have (max-process-memory, or its container), \
-             or delete keys",
-            SNAPSHOT_PAUSE.0 / 1000
-        ))
+    pub(crate) fn refused_snapshot(&self) -> Option<Overflow> {
+        self.refused.map(|(overflow, _)| overflow)
     }
 }
 

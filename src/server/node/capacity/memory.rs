@@ -7,6 +7,8 @@ use data::{
     store::{Databases, strong::FILES_SOURCE},
 };
 
+use super::budget::MemoryReport;
+
 /// This many bytes of tombstones don't count, so that a deletion makes room at once. There are more only when
 /// tombstones must wait for a member that is down, or after very many values have expired.
 const TOMBSTONES_FREE: u64 = 64 << 20;
@@ -42,12 +44,15 @@ pub(super) fn has_too_many_tombstones(databases: Databases<'_>, settings: &Setti
 #[inline]
 pub(crate) fn of_strong<'a>(databases: Databases<'_>, settings: &'a Settings) -> Cow<'a, Settings> {
     let following = databases.strong.metadata.following();
-    let takes_all =
-        following.standby_source().is_some() || following.source() == Some(FILES_SOURCE);
-    if !takes_all || following.has_two_copies() {
+    let is_import = following.source() == Some(FILES_SOURCE);
+    if !is_import && (following.standby_source().is_none() || following.has_two_copies()) {
         return Cow::Borrowed(settings);
     }
     let mut raised = Settings { memory_max: 0, ..*settings };
+    if is_import && settings.process_limit > 0 {
+        // The measured ceiling would include the importer, which measures the process itself.
+        raised.process_data_max = MemoryReport::unmeasured(settings.process_limit).data_max();
+    }
     if raised.process_data_max > 0 {
         raised.process_data_max += 2 * raised.data_excess_max();
     }

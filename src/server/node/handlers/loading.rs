@@ -1,39 +1,79 @@
 //! Keeps the node within the memory of its process while it loads data (`docs/internals/memory.md#loading`).
 
+use std::fmt;
+
 use crate::{
     Node,
-    capacity::loading::{Overflow, kept_in_replay},
+    capacity::loading::{Overflow, SNAPSHOT_PAUSE, kept_in_replay, loadable},
+    monitoring::problems::size,
 };
 use base::{
     probe::{Mutant, planted},
+    record::{Db, Record},
+    slot::Slot,
     time::Now,
 };
+use data::store::PageCursor;
 use log::Entry;
 use strong::Allowance;
+
+/// The databases whose expired values a node frees without logging it.
+const EXPIRING: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];
 
 /// A node to which its files are being replayed, in a process with a limit on its memory.
 pub struct Replaying<'a> {
     node: &'a mut Node,
     limit: u64,
+    wall_ms: u64,
+    /// The bytes of data above which expired values are left out, or `None` once they are.
+    keeps_expired_up_to: Option<u64>,
 }
 
 impl<'a> Replaying<'a> {
-    /// `limit` is in bytes, or 0 for none.
-    pub fn new(node: &'a mut Node, limit: u64) -> Self {
+    /// `limit` is in bytes, or 0 for none. `wall_ms` is the time of the start.
+    pub fn new(node: &'a mut Node, limit: u64, wall_ms: u64) -> Self {
         let kept =
             if planted(Mutant::KeepsReplayedEntries) { u64::MAX } else { kept_in_replay(limit) };
         node.strong.set_allowance(Allowance { kept, ..Allowance::default() });
-        Self { node, limit }
+        Self { node, limit, wall_ms, keeps_expired_up_to: Some(loadable(limit)) }
     }
 
     /// Replays an entry, and returns the bytes of the data.
     #[inline]
-    pub fn take(&mut self, entry: Entry<'_>) -> u64 {
+    pub fn take(&mut self, mut entry: Entry<'_>) -> u64 {
+        if self.keeps_expired_up_to.is_none()
+            && let Entry::Record(record) = &mut entry
+            && has_expired(record, self.wall_ms)
+        {
+            record.value = None;
+        }
         self.node.recover(entry);
         free_garbage(self.node);
+        if self.keeps_expired_up_to.is_some_and(|most| data_size(self.node) > most) {
+            self.leave_out_expired();
+        }
         let data = data_size(self.node);
         self.node.capacity.loads.on_data(data);
         data
+    }
+
+    /// Frees the expired values of databases 1 and 2, now and in all further entries. The log has every one of them,
+    /// however few there were at a time. No peer has confirmed the clock yet, so this waits until they don't fit.
+    #[cold]
+    pub fn leave_out_expired(&mut self) {
+        if self.keeps_expired_up_to.take().is_none() {
+            return;
+        }
+        let store = &mut self.node.replica.store;
+        for (db, slot) in (0..store.slots()).flat_map(|slot| EXPIRING.map(|db| (db, Slot(slot)))) {
+            let mut expired = Vec::new();
+            store.page(db, slot, PageCursor::default(), |record| {
+                let is_expired = has_expired(&record, self.wall_ms);
+                expired.extend(is_expired.then(|| (record.key.to_vec(), record.version)));
+                true
+            });
+            expired.iter().for_each(|(key, version)| store.drop_value(db, key, *version));
+        }
     }
 
     /// See [`Node::memory_held`].
@@ -47,6 +87,23 @@ impl<'a> Replaying<'a> {
     pub fn overflow(&self, resident: u64) -> Option<Overflow> {
         Overflow::of(self.limit, data_size(self.node), self.memory_held(), resident)
     }
+}
+
+impl fmt::Display for Overflow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [data, used, limit] = [self.data, self.used, self.limit].map(size);
+        write!(f, "with {data} of data the process took {used}, and its limit is {limit}")
+    }
+}
+
+/// Describes the refusal of a snapshot, and what to do.
+pub(crate) fn describe_refusal(overflow: Overflow) -> String {
+    format!(
+        "the leader's snapshot does not fit in memory: {overflow}. This node has kept its files, and tries again \
+         every {} s; give it as much memory as the other members have (max-process-memory, or its container), or \
+         delete keys",
+        SNAPSHOT_PAUSE.0 / 1000
+    )
 }
 
 /// Makes room for a snapshot that is being loaded, or refuses it. The ledger must be current. Returns whether further
@@ -67,7 +124,7 @@ pub(super) fn watch_snapshot(node: &mut Node, now: Now) -> bool {
             && !planted(Mutant::LoadsEverySnapshot)
         {
             loads.on_snapshot_refused(now.mono, overflow);
-            loads.problem().inspect(|text| tracing::error!(problem = "catching_up", "{text}"));
+            tracing::error!(problem = "catching_up", "{}", describe_refusal(overflow));
             node.strong.replicator.refuse_snapshot(&mut node.tables);
         }
     }
@@ -96,4 +153,8 @@ fn free_garbage(node: &mut Node) {
         node.replica.store.free_garbage();
         node.tables.old_values.garbage.free_some();
     }
+}
+
+fn has_expired(record: &Record<'_>, wall_ms: u64) -> bool {
+    EXPIRING.contains(&record.db) && record.value.is_some() && record.visible(wall_ms).is_none()
 }

@@ -239,7 +239,7 @@ fn replay_files(
     on_progress: &mut dyn FnMut(Progress),
 ) -> Result<Opened<Directory>, NodeError> {
     node.set_strong_databases(options.strong_databases);
-    let replay = RefCell::new(Replay::new(node, process_limit(options.process_max)));
+    let replay = RefCell::new(Replay::new(node, process_limit(options.process_max), now.wall_ms));
     let goes_on = || replay.borrow().overflow.is_none();
     let mut visit = |entry: Entry<'_>| replay.borrow_mut().take(entry);
     let mut progress = |progress| {

@@ -12,6 +12,8 @@ const STEP_MAX: u64 = 8 << 20;
 /// In the upper half of the limit, free memory is returned whenever the process has grown by what was left divided by
 /// this.
 const GROWTH_PART: u64 = 8;
+/// [`memory_left`] returns no free memory while the process has less than the limit divided by this.
+const PURGE_PART: u64 = 8;
 /// The pages of the program count up to the limit divided by this. The system can take back the others.
 const PROGRAM_PART: u64 = 32;
 /// Files of at least this many bytes are loaded into huge pages. They speed up the replay, and every later access to
@@ -39,9 +41,9 @@ pub(super) struct Replay<'a> {
 }
 
 impl<'a> Replay<'a> {
-    pub(super) fn new(node: &'a mut Node, limit: Option<u64>) -> Self {
+    pub(super) fn new(node: &'a mut Node, limit: Option<u64>, wall_ms: u64) -> Self {
         Self {
-            node: Replaying::new(node, limit.unwrap_or(0)),
+            node: Replaying::new(node, limit.unwrap_or(0), wall_ms),
             limit: limit.unwrap_or(u64::MAX),
             progress: log::Progress::default(),
             data_due: 0,
@@ -71,6 +73,10 @@ impl<'a> Replay<'a> {
         let has_grown = resident - self.lowest > limit.saturating_sub(self.lowest) / GROWTH_PART;
         if resident > limit / 2 && (has_grown || self.node.overflow(resident).is_some()) {
             memory::purge();
+            if self.node.overflow(resident_under(limit)).is_some() {
+                self.node.leave_out_expired();
+                memory::purge();
+            }
             resident = resident_under(limit);
             self.lowest = resident;
         }
@@ -91,10 +97,10 @@ fn resident_under(limit: u64) -> u64 {
     anonymous + of_files.min(limit / PROGRAM_PART)
 }
 
-/// Returns the bytes that the process leaves of `limit`. In the upper half it first returns its free memory.
+/// Returns the bytes that the process leaves of `limit`. Unless it is far from that, it first returns its free memory.
 #[must_use]
 pub fn memory_left(limit: u64) -> u64 {
-    if resident_under(limit) > limit / 2 {
+    if resident_under(limit) > limit / PURGE_PART {
         memory::purge();
     }
     limit.saturating_sub(resident_under(limit))

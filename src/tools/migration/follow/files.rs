@@ -15,7 +15,7 @@ use data::store::strong::StrongDb;
 use tool::{Failure, output::size};
 
 use super::{
-    files_target::{ImportMemory, Target},
+    files_target::{ImportMemory, Loaded, Target},
     selection::Selection,
 };
 use crate::append_only_file::files_of;
@@ -36,16 +36,6 @@ pub struct RedisFiles {
     pub is_append_only: bool,
     /// `aof-load-truncated`.
     pub loads_truncated: bool,
-}
-
-pub struct Loaded {
-    /// Number of keys in the snapshot.
-    pub keys: u64,
-    /// Number of those that were evicted, because they did not fit in memory.
-    pub evicted: u64,
-    /// Number of commands after it.
-    pub commands: u64,
-    pub warnings: Vec<String>,
 }
 
 impl RedisFiles {
@@ -164,8 +154,8 @@ fn describe_shortage(
         None => String::new(),
     };
     Ok(format!(
-        "the data of these {files_size} don't fit in memory: {error} with {data} of them loaded, and the limit of \
-         the process is {limit}. Raise max-process-memory, or the limit of the container{advice}"
+        "the data don't fit in memory: {error}. The files have {files_size}, {data} of data were loaded, and the \
+         limit of the process is {limit}. Raise max-process-memory, or the limit of the container{advice}"
     ))
 }
 

@@ -1,8 +1,8 @@
 //! Writes Redis' [files](super::files) to the node of this process, within the memory that the two share.
 //!
 //! A file is first loaded in its own order. If a dump does not fit like that, it is loaded again in passes: large keys
-//! come first, because each needs room while it is copied, and the keys that the eviction policy allows come last. Those
-//! that no longer fit are evicted before they are stored, so that no key is left incomplete.
+//! come first, because each needs room while it is copied, and the keys that the eviction policy allows come last.
+//! Those that no longer fit are evicted before they are stored, so that no key is left incomplete.
 
 use std::{
     fs::File,
@@ -10,6 +10,8 @@ use std::{
     path::Path,
     slice,
     sync::atomic::Ordering::Relaxed,
+    thread,
+    time::Duration,
 };
 
 use base::record::STRONG_VALUE_SIZE_MAX;
@@ -17,7 +19,7 @@ use client::{LeaderClient, Nodes, append_request};
 use data::{
     command::eviction::Policy,
     propagation::create_index,
-    rdb::{self, Key, Transfer, Unfit},
+    rdb::{self, Key, Transfer, Unfit, Value},
     store::strong::FILES_SOURCE,
 };
 use tool::{
@@ -28,7 +30,6 @@ use tool::{
 use super::{
     commands::Translator,
     copy::{Method, NewCopy},
-    files::Loaded,
     halt::Halt,
     report::Report,
     selection::{Routes, Selection},
@@ -38,11 +39,24 @@ use super::{
 };
 use crate::append_only_file::read_commands;
 
-/// A batch has at most the limit of the process divided by this, so that a full node still has room to run it. A key of
-/// more than that is large.
-const BATCH_PART: u64 = 512;
+/// A batch is sent once it has the limit of the process divided by this, so that a full node still has room to run it.
+/// A string of more than two batches is written in pieces.
+const BATCH_PART: u64 = 8192;
+const BATCH_SIZE_MIN: u64 = 16 * 1024;
+/// A key of more than the limit divided by this is large.
+const LARGE_PART: u64 = 512;
+/// The memory that is left is measured after this many batches.
+const MEASURE_EVERY: u64 = 16;
+/// Reading a value of more than the limit divided by this frees so much memory that the node must learn of it before it
+/// gets the value. It measures the process within [`MEASURE_PAUSE`].
+const HUGE_PART: u64 = 128;
+const MEASURE_PAUSE: Duration = Duration::from_millis(25);
 /// A value or a command may take the memory that is left divided by this, because it is copied at least once.
 const VALUE_PART: u64 = 2;
+/// An import fails once less than the limit divided by this is left.
+const LEFT_MIN_PART: u64 = 16;
+/// Evictable keys leave the limit divided by this, for the buffers of the server.
+const SPARE_PART: u64 = 6;
 /// Evictable keys are written while the data have room for this many times the largest growth between two looks.
 const GROWTHS_LEFT: u64 = 2;
 
@@ -51,12 +65,22 @@ const GROWTHS_LEFT: u64 = 2;
 pub struct ImportMemory {
     /// The limit of the process in bytes, or `u64::MAX`.
     pub limit: u64,
-    /// Returns the bytes that the process leaves of a limit.
+    /// Returns free memory to the system, and then the bytes that the process leaves of a limit.
     pub left_of: fn(u64) -> u64,
     /// Which keys of a dump may be evicted if it does not fit.
     pub policy: Policy,
     /// The `maxmemory` that the server will have, or 0.
     pub memory_max: u64,
+}
+
+pub struct Loaded {
+    /// Number of keys in the snapshot.
+    pub keys: u64,
+    /// Number of those that were evicted, because they did not fit in memory.
+    pub evicted: u64,
+    /// Number of commands after it.
+    pub commands: u64,
+    pub warnings: Vec<String>,
 }
 
 pub(super) struct Target<'a> {
@@ -122,7 +146,8 @@ impl<'a> Target<'a> {
         client.call(&["FOLLOW", "START", FILES_SOURCE])?;
         let shards = status::fetch(&mut client)?;
         let mut writer = Writer::new(nodes, &shards[0], FILES_SOURCE);
-        writer.batch_size = (BATCH_SIZE as u64).min(memory.limit / BATCH_PART) as usize;
+        writer.batch_size =
+            (memory.limit / BATCH_PART).clamp(BATCH_SIZE_MIN, BATCH_SIZE as u64) as usize;
         Ok(Self {
             nodes,
             selection,
@@ -181,7 +206,7 @@ impl<'a> Target<'a> {
             copy: self.copy,
             keys: 0,
             batches: self.batches,
-            string_size_max: (self.memory.limit / BATCH_PART) as usize,
+            string_size_max: 2 * (self.memory.limit / BATCH_PART).max(BATCH_SIZE_MIN) as usize,
         }
     }
 
@@ -194,10 +219,16 @@ impl<'a> Target<'a> {
                 format!("the key \"{name}\" is larger than the {room} that are left to copy it");
             return Err(io::Error::new(io::ErrorKind::OutOfMemory, text));
         }
+        let is_huge = |value: &Value| value.size() as u64 > self.memory.limit / HUGE_PART;
+        if key.content.as_ref().is_ok_and(is_huge) {
+            self.value_size_max = self.memory.value_size_max();
+            thread::sleep(MEASURE_PAUSE);
+        }
         let mut snapshot = self.snapshot();
         let (written, batches) = (snapshot.take(key), snapshot.batches);
-        if std::mem::replace(&mut self.batches, batches) != batches {
-            self.value_size_max = self.memory.value_size_max();
+        if std::mem::replace(&mut self.batches, batches) / MEASURE_EVERY != batches / MEASURE_EVERY
+        {
+            self.value_size_max = self.memory.require_room()?;
         }
         written.map_err(error_of)
     }
@@ -231,6 +262,9 @@ impl<'a> Target<'a> {
             }
             if writer.is_full() {
                 *batches += 1;
+                if batches.is_multiple_of(MEASURE_EVERY) {
+                    memory.require_room()?;
+                }
                 writer.send(&copy.position(batches)).map_err(error_of)?;
             }
             Ok(())
@@ -253,9 +287,7 @@ impl Target<'_> {
             return Err(error);
         }
         self.reconnect()?;
-        for db in self.selection.databases.values() {
-            append_request(&["FLUSHDB"], self.writer.commands_in(*db));
-        }
+        append_request(&["FLUSHALL"], self.writer.commands_in(0));
         append_request(&["FOLLOW", "DROPINDEXES"], self.writer.commands_in(0));
         self.commit()?;
         self.report.keys.store(0, Relaxed);
@@ -274,7 +306,7 @@ impl Target<'_> {
         let mut survey = Survey { wall_ms: now_ms(), ..Survey::default() };
         let mut input = BufReader::new(File::open(path)?);
         let (mut transfer, mut number) = (Transfer::new(&mut input)?, 0);
-        transfer.set_value_size_max(self.memory.limit / BATCH_PART);
+        transfer.set_value_size_max(self.memory.limit / LARGE_PART);
         while let Some(key) = transfer.next_key()? {
             survey.large.extend(matches!(key.content, Err(Unfit::TooLarge)).then_some(number));
             if let Some(pass) = survey.pass_of(number, &key, self.memory.policy) {
@@ -291,7 +323,7 @@ impl Target<'_> {
         let (mut transfer, mut stored) = (Transfer::new(&mut input)?, 0);
         let mut fill = Fill {
             data: self.data_size().map_err(other)?.0,
-            growth: self.writer.batch_size as u64,
+            growth: self.memory.limit / LARGE_PART,
         };
         if pass.is_evictable && !self.has_room(&mut fill)? {
             return Ok(0);
@@ -299,7 +331,7 @@ impl Target<'_> {
         self.value_size_max = self.memory.value_size_max();
         for number in 0.. {
             let is_read = pass.is_large && survey.is_large(number);
-            let small = self.memory.limit / BATCH_PART;
+            let small = self.memory.limit / LARGE_PART;
             transfer.set_value_size_max(if is_read { self.value_size_max } else { small });
             let Some(key) = transfer.next_key()? else { break };
             if survey.pass_of(number, &key, self.memory.policy) != Some(pass) {
@@ -327,7 +359,8 @@ impl Target<'_> {
             return self.write_key(key).map(|()| true);
         }
         let (data, limit) = self.data_size().map_err(other)?;
-        if !key.content.as_ref().is_ok_and(|value| data + value.size() as u64 <= limit) {
+        let fits = |size| data + size <= limit && self.memory.spares(self.value_size_max, size);
+        if !key.content.as_ref().is_ok_and(|value| fits(value.size() as u64)) {
             return Ok(false);
         }
         match self.write_key(key).and_then(|()| self.commit()) {
@@ -346,7 +379,7 @@ impl Target<'_> {
         self.commit()?;
         let (data, limit) = self.data_size().map_err(other)?;
         *fill = Fill { data, growth: fill.growth.max(data.saturating_sub(fill.data)) };
-        Ok(data + GROWTHS_LEFT * fill.growth <= limit)
+        Ok(data + GROWTHS_LEFT * fill.growth <= limit && self.memory.spares(self.value_size_max, 0))
     }
 
     /// Goes on from the last batch that the node has applied. The later ones fail, because of their positions.
@@ -367,7 +400,21 @@ struct Fill {
 
 impl ImportMemory {
     fn value_size_max(&self) -> u64 {
-        ((self.left_of)(self.limit) / VALUE_PART).max(self.limit / BATCH_PART)
+        ((self.left_of)(self.limit) / VALUE_PART).max(self.limit / LARGE_PART)
+    }
+
+    /// Like `value_size_max`, but fails if the process is nearly full. Some data take more than the node counts.
+    fn require_room(&self) -> io::Result<u64> {
+        let size_max = self.value_size_max();
+        if size_max * VALUE_PART < self.limit / LEFT_MIN_PART {
+            return Err(io::Error::new(io::ErrorKind::OutOfMemory, "they fill the process"));
+        }
+        Ok(size_max)
+    }
+
+    /// Whether an evictable key of `size` bytes may follow, given the last `value_size_max`.
+    const fn spares(&self, value_size_max: u64, size: u64) -> bool {
+        value_size_max * VALUE_PART >= self.limit / SPARE_PART + size
     }
 }
 
@@ -377,7 +424,10 @@ fn other(failure: Failure) -> io::Error {
 
 fn error_of(halt: Halt) -> io::Error {
     if matches!(halt, Halt::Full(_)) {
-        return io::Error::new(io::ErrorKind::OutOfMemory, "there is no room for more");
+        return io::Error::new(
+            io::ErrorKind::OutOfMemory,
+            "they exceed their share of the process",
+        );
     }
     let text = Failure::from(halt).to_string();
     // Advice with flags is for `import --follow`.

@@ -133,8 +133,7 @@ impl Snapshot<'_, '_> {
     fn write(&mut self, shard: usize, db: u8, key: &Key<'_>, value: &Value) -> Result<(), Halt> {
         self.report.keys.fetch_add(1, Relaxed);
         self.keys += 1;
-        let (string_size_max, piece_size) =
-            (self.string_size_max, self.writers[shard].batch_size / 2);
+        let (string_size_max, piece_size) = (self.string_size_max, self.writers[shard].batch_size);
         let mut send = |words: &[&[u8]]| {
             let writer = &mut self.writers[shard];
             append_request(words, writer.commands_in(db));

@@ -18,8 +18,8 @@ use super::{
 pub(super) const BATCH_SIZE: usize = 512 * 1024;
 /// A larger batch is split into several arguments, because `proto-max-bulk-len` limits each.
 const ARGUMENT_SIZE_MAX: usize = 2 * BATCH_SIZE;
-/// The unanswered batches, besides the last one, have at most the bytes of this many full ones.
-const WINDOW_FULL: usize = 8;
+/// Maximum bytes of unanswered batches, besides the last one.
+const WINDOW_SIZE: usize = 8 * BATCH_SIZE;
 /// Maximum number of unanswered batches.
 const WINDOW: usize = 64;
 
@@ -106,9 +106,7 @@ impl<'a> Writer<'a> {
         let size = |batches: &VecDeque<Batch>| {
             batches.iter().map(|batch| batch.request.len()).sum::<usize>()
         };
-        while self.unanswered.len() >= WINDOW
-            || size(&self.unanswered) > WINDOW_FULL * self.batch_size
-        {
+        while self.unanswered.len() >= WINDOW || size(&self.unanswered) > WINDOW_SIZE {
             self.receive()?;
         }
         let sent = self.client.connection().and_then(|connection| connection.send(&request));
