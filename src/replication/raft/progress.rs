@@ -282,6 +282,22 @@ impl Progress {
         (unacknowledged + window).min(log.size(self.matched, needed))
     }
 
+    /// Returns the next batch of `from_disk`. The disk is read in whole frames, which can be far larger than `window`.
+    #[cold]
+    fn take_from_disk(&mut self, log: &Log, window: u64) -> Vec<Entry> {
+        let mut size = 0;
+        let is_beyond = |entry: &Entry| {
+            let is_full = size >= window;
+            size += entry.size();
+            is_full
+        };
+        let count = self.from_disk.iter().position(is_beyond).unwrap_or(self.from_disk.len());
+        let rest = self.from_disk.split_off(count);
+        self.next = Index(self.next.0 + count as u64);
+        let rest = if self.lacks_dropped(log) { rest } else { Vec::new() };
+        std::mem::replace(&mut self.from_disk, rest)
+    }
+
     /// Returns the entries to send now: the new ones up to `last`, until `window` bytes are unacknowledged.
     pub(crate) fn take_entries(&mut self, log: &Log, last: Index, window: u64) -> Vec<Entry> {
         if !self.from_disk.is_empty()
@@ -289,8 +305,7 @@ impl Progress {
             && self.matched >= self.from_disk_after
         {
             self.from_disk_after = self.next.previous();
-            self.next = Index(self.next.0 + self.from_disk.len() as u64);
-            return std::mem::take(&mut self.from_disk);
+            return self.take_from_disk(log, window);
         }
         let mut entries = Vec::new();
         while self.is_replicating()

@@ -11,21 +11,9 @@ use base::{
 use strong::Allowance;
 
 use super::members::MemberMemory;
+pub(crate) use super::report::MemoryReport;
+use super::report::{RESERVE_PART, ROOM_MIN_PART};
 
-/// What the process is assumed to need besides its ledger, unless it is measured to need more. Under a limit of less
-/// than four times as much, a quarter of the limit is assumed.
-const UNLISTED_MIN: u64 = 48 << 20;
-/// The limit divided by this is reserved for buffers and the margin: the data never get it. Where the margin takes most
-/// of that, the limit divided by [`BUFFERS_MIN_PART`] is reserved besides the margin.
-const RESERVE_PART: u64 = 8;
-const BUFFERS_MIN_PART: u64 = 24;
-/// The limit divided by this is a margin: for what arrives between two measurements, for the links, whose buffers
-/// double, and for the kernel, which charges socket buffers and unwritten pages to the process. It is at least
-/// [`MARGIN_MIN`], or the limit divided by [`RESERVE_PART`] if that is less.
-const MARGIN_PART: u64 = 32;
-const MARGIN_MIN: u64 = 64 << 20;
-/// The limit divided by this is room even if the data exceed theirs, so that they can be read and deleted.
-const ROOM_MIN_PART: u64 = 64;
 /// A change of the free memory by the room divided by this is reported at once.
 const NEWS_PART: u64 = 8;
 /// Memory that is freed stays resident for a while. Only what has been resident for this long counts as needed.
@@ -64,38 +52,6 @@ pub(crate) struct Ledger {
 impl Ledger {
     pub(crate) const fn total(&self) -> u64 {
         self.data + self.old_values + self.requests + self.replies + self.clients + self.replication
-    }
-}
-
-/// The memory of a member, in bytes. Each tells the others, because every member must hold what any of them accepts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MemoryReport {
-    pub(crate) limit: u64,
-    /// What the process has lately needed besides its ledger.
-    pub(crate) unlisted: u64,
-    /// A limit for the data that results from `unlisted`, or `u64::MAX`.
-    pub(crate) ceiling: u64,
-}
-
-impl MemoryReport {
-    pub(super) fn unmeasured(limit: u64) -> Self {
-        Self { limit, unlisted: UNLISTED_MIN.min(limit / 4), ceiling: u64::MAX }
-    }
-
-    pub(super) fn data_max(self) -> u64 {
-        let reserve =
-            (self.limit / RESERVE_PART).max(self.margin() + self.limit / BUFFERS_MIN_PART);
-        let planned = self.limit - reserve - Self::unmeasured(self.limit).unlisted;
-        planned.min(self.ceiling).max(1)
-    }
-
-    pub(super) fn margin(self) -> u64 {
-        (self.limit / MARGIN_PART).max(MARGIN_MIN.min(self.limit / RESERVE_PART))
-    }
-
-    fn room_beside(self, data: u64) -> u64 {
-        let usable = self.limit - self.margin();
-        usable.saturating_sub(data).saturating_sub(self.unlisted).max(self.limit / ROOM_MIN_PART)
     }
 }
 
@@ -164,7 +120,7 @@ pub(crate) struct Budget {
     pub(crate) ledger: Ledger,
     /// `None` if the driver measures nothing.
     unlisted: Option<Unlisted>,
-    /// The limit of the data while the process needs more than [`UNLISTED_MIN`] besides them, and reaches the reserve.
+    /// The limit of the data while the process needs more than planned besides them, and reaches the reserve.
     ceiling: Option<u64>,
     pub(crate) members: MemberMemory,
     /// The free bytes that this node has last told its peers.

@@ -12,7 +12,7 @@ use base::{
     time::{Instant, Millis},
 };
 
-use super::budget::MemoryReport;
+use super::report::MemoryReport;
 use crate::{monitoring::problems::size, wire::Frame};
 
 /// A member that the cluster goes by stays until the data exceed its share by the share divided by this. That is more

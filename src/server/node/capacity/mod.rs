@@ -20,6 +20,7 @@ pub(crate) mod loading;
 mod lowest;
 pub(crate) mod members;
 pub(crate) mod memory;
+mod report;
 pub(crate) mod share;
 pub(crate) mod stall;
 mod timeline;
