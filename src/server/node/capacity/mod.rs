@@ -21,6 +21,7 @@ mod lowest;
 pub(crate) mod members;
 pub(crate) mod memory;
 mod neighbours;
+mod report;
 pub(crate) mod share;
 pub(crate) mod stall;
 mod timeline;
