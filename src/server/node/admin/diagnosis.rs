@@ -1,6 +1,6 @@
 //! Finds what is wrong with a node, and says what to do about it.
 
-use super::{horizon, indexes, shards::shard_problems};
+use super::{horizon, indexes, member_memory, shards::shard_problems};
 use crate::{
     Busy, Node,
     capacity::{self, disk::checkpoint_estimate, memory::of_strong, stall::STALL},
@@ -25,7 +25,9 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     }
     let fenced = node.fence_reason().map(|text| (Kind::Displaced, text.to_owned()));
     let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
-    let stuck = divergence(node).or(stuck);
+    // A node that is too small has no links, and the advice for what follows from that would mislead.
+    let is_apart = node.capacity.budget.members.is_too_small();
+    let stuck = divergence(node).or(stuck.filter(|_| !is_apart));
     let clock = node.replica.wall_clock.is_wrong().then(|| {
         let until = "until it is set right, this node avoids leading";
         let weaker = for_weaker_keys(node, " and refuses writes to the weaker databases");
@@ -35,7 +37,7 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
         let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
         (Kind::DisasterStart, text.to_owned())
     });
-    let behind = catch_up_problem(node).map(|text| (Kind::CatchingUp, text));
+    let behind = catch_up_problem(node).filter(|_| !is_apart).map(|text| (Kind::CatchingUp, text));
     let leader =
         leader_problem(node, now).filter(|_| stuck.is_none()).map(|text| (Kind::NoLeader, text));
     let all = [
@@ -100,6 +102,7 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
         .chain(node.standby_problems(now))
         .chain([acl_file_problem(node, now)])
         .chain(stall_problems(node))
+        .chain([member_memory::own_problem(node), member_memory::peer_problem(node)])
         .chain([horizon::blocked_problem(node)])
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
@@ -287,7 +290,8 @@ fn digest_problem(node: &Node) -> Option<(Kind, String)> {
 
 fn member_problem(node: &Node) -> Option<(Kind, String)> {
     let down = names_of(node, |peer| !peer.links.is_live());
-    if node.capacity.disk.is_cut_off {
+    let members = &node.capacity.budget.members;
+    if node.capacity.disk.is_cut_off || members.is_too_small() {
         None
     } else if node.peers.service == Service::Relayed && down.is_empty() {
         let text = "this node is joining the cluster, and passes requests to the others; wait";
@@ -302,6 +306,9 @@ fn member_problem(node: &Node) -> Option<(Kind, String)> {
         let weaker = for_weaker_keys(node, ", except in the eventual database");
         Some((Kind::NoMajority, format!("{why}; requests are refused here{weaker}; {advice}")))
     } else {
+        let down = names_of(node, |peer| {
+            !peer.links.is_live() && members.limit_if_too_small(peer.id).is_none()
+        });
         let mut text = format!("can't reach {down}; start what is down, or check the network");
         for peer in node.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
             text += &format!(
@@ -353,6 +360,11 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
         "their share of max-process-memory"
     };
     let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
+    if let Some(growth_max) = node.capacity.growth_max(&of_strong(databases, settings))
+        && is_near(counted, growth_max)
+    {
+        return [Some(neighbour_problem(node, counted, growth_max)), None];
+    }
     let full = node.capacity.is_out_of_memory(databases, &of_strong(databases, settings)).then(|| {
         if counted > databases.resident_bytes().0 {
             let text = "tombstones fill max-memory, so writes are refused; they wait for members that are \
@@ -380,7 +392,37 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
         )),
         _ => None,
     };
+    if node.capacity.budget.members.is_too_small() {
+        return [None, None];
+    }
     [full, low.map(|text| (Kind::MemoryLow, text))]
+}
+
+/// Describes data that have reached what other programs leave for them, or will soon.
+fn neighbour_problem(node: &Node, counted: u64, growth_max: u64) -> (Kind, String) {
+    let budget = &node.capacity.budget;
+    let cause = match budget.neighbours.tightest_peer() {
+        Some(peer) => {
+            format!("memory in the container or on the machine of {}", node.members.name(peer))
+        }
+        None => format!(
+            "{} of the {} of this node's container or machine",
+            size(budget.taken()),
+            size(budget.limit())
+        ),
+    };
+    let (kind, effect) = if counted > growth_max {
+        (Kind::MemoryFull, "are refused")
+    } else {
+        (Kind::MemoryLow, "will soon be refused")
+    };
+    let text = format!(
+        "other programs use {cause}, which leaves {} for the data; the data take {}, so writes {effect}, and no key \
+         is evicted; stop those programs, add memory or delete keys, or give a cache a lower max-memory",
+        size(growth_max),
+        size(counted)
+    );
+    (kind, text)
 }
 
 fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
@@ -477,6 +519,9 @@ fn catch_up_problem(node: &Node) -> Option<String> {
             "this node fetches the users from the other members, and serves no client before; wait"
                 .to_owned(),
         );
+    }
+    if let Some(overflow) = node.capacity.loads.refused_snapshot() {
+        return Some(crate::handlers::loading::describe_refusal(overflow));
     }
     (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum())
         .then(|| {

@@ -4,30 +4,16 @@
 //! waste and small tables. The data may take the limit less a reserve. What the data leave is the *room*, of which
 //! queues and buffers get shares. This file only computes; `handlers/memory` applies the results.
 
-use std::collections::BTreeMap;
-
 use base::{
-    members::Votes,
     probe::{Mutant, planted},
-    record::NodeId,
     time::{Instant, Millis},
 };
 use strong::Allowance;
 
-/// What the process is assumed to need besides its ledger, unless it is measured to need more. Under a limit of less
-/// than four times as much, a quarter of the limit is assumed.
-const UNLISTED_MIN: u64 = 48 << 20;
-/// The limit divided by this is reserved for buffers and the margin: the data never get it. Where the margin takes most
-/// of that, the limit divided by [`BUFFERS_MIN_PART`] is reserved besides the margin.
-const RESERVE_PART: u64 = 8;
-const BUFFERS_MIN_PART: u64 = 24;
-/// The limit divided by this is a margin: for what arrives between two measurements, for the links, whose buffers
-/// double, and for the kernel, which charges socket buffers and unwritten pages to the process. It is at least
-/// [`MARGIN_MIN`], or the limit divided by [`RESERVE_PART`] if that is less.
-const MARGIN_PART: u64 = 32;
-const MARGIN_MIN: u64 = 64 << 20;
-/// The limit divided by this is room even if the data exceed theirs, so that they can be read and deleted.
-const ROOM_MIN_PART: u64 = 64;
+pub(crate) use super::report::MemoryReport;
+use super::report::{RESERVE_PART, ROOM_MIN_PART};
+use super::{members::MemberMemory, neighbours::Neighbours};
+
 /// A change of the free memory by the room divided by this is reported at once.
 const NEWS_PART: u64 = 8;
 /// Memory that is freed stays resident for a while. Only what has been resident for this long counts as needed.
@@ -66,38 +52,6 @@ pub(crate) struct Ledger {
 impl Ledger {
     pub(crate) const fn total(&self) -> u64 {
         self.data + self.old_values + self.requests + self.replies + self.clients + self.replication
-    }
-}
-
-/// The memory of a member, in bytes. Each tells the others, because every member must hold what any of them accepts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MemoryReport {
-    pub(crate) limit: u64,
-    /// What the process has lately needed besides its ledger.
-    pub(crate) unlisted: u64,
-    /// A limit for the data that results from `unlisted`, or `u64::MAX`.
-    pub(crate) ceiling: u64,
-}
-
-impl MemoryReport {
-    fn unmeasured(limit: u64) -> Self {
-        Self { limit, unlisted: UNLISTED_MIN.min(limit / 4), ceiling: u64::MAX }
-    }
-
-    fn data_max(self) -> u64 {
-        let reserve =
-            (self.limit / RESERVE_PART).max(self.margin() + self.limit / BUFFERS_MIN_PART);
-        let planned = self.limit - reserve - Self::unmeasured(self.limit).unlisted;
-        planned.min(self.ceiling).max(1)
-    }
-
-    fn margin(self) -> u64 {
-        (self.limit / MARGIN_PART).max(MARGIN_MIN.min(self.limit / RESERVE_PART))
-    }
-
-    fn room_beside(self, data: u64) -> u64 {
-        let usable = self.limit - self.margin();
-        usable.saturating_sub(data).saturating_sub(self.unlisted).max(self.limit / ROOM_MIN_PART)
     }
 }
 
@@ -164,13 +118,13 @@ pub(crate) struct Budget {
     /// The limit of the process, or 0 for none.
     limit: u64,
     pub(crate) ledger: Ledger,
+    pub(crate) neighbours: Neighbours,
     /// `None` if the driver measures nothing.
     unlisted: Option<Unlisted>,
-    /// The limit of the data while the process needs more than [`UNLISTED_MIN`] besides them, and reaches the reserve.
+    /// The limit of the data while the process needs more than planned besides them, and reaches the reserve.
     ceiling: Option<u64>,
-    peers: BTreeMap<NodeId, MemoryReport>,
-    /// The bytes that the peers in reach have free, and those that this node has last told them.
-    free_of_peers: BTreeMap<NodeId, u64>,
+    pub(crate) members: MemberMemory,
+    /// The free bytes that this node has last told its peers.
     pub(crate) reported_free: u64,
 }
 
@@ -188,9 +142,10 @@ impl Budget {
         self.limit
     }
 
-    pub(crate) const fn set_limit(&mut self, limit: u64) {
+    pub(crate) fn set_limit(&mut self, limit: u64) {
         if limit != self.limit {
             (self.limit, self.ceiling) = (limit, None);
+            self.follow_neighbours();
         }
     }
 
@@ -217,22 +172,33 @@ impl Budget {
         } else {
             self.ceiling.get_or_insert(counted);
         }
+        self.follow_neighbours();
     }
 
-    pub(crate) fn on_reported(&mut self, from: NodeId, report: MemoryReport, free: u64) {
-        if !planted(Mutant::IgnoresSmallestMember) {
-            self.peers.insert(from, report);
-            self.free_of_peers.insert(from, free);
-        }
+    /// Handles the bytes that other programs leave for the process.
+    pub(crate) fn on_left(&mut self, left: u64) {
+        self.neighbours.left = left;
+        self.follow_neighbours();
     }
 
-    /// Forgets the former members. Of a member that is out of reach only the limit still counts.
-    pub(crate) fn follow_peers(&mut self, members: impl Fn(NodeId) -> bool, in_reach: Votes) {
-        self.peers.retain(|peer, _| members(*peer));
-        self.free_of_peers.retain(|peer, _| in_reach.contains(*peer));
-        for (_, report) in self.peers.iter_mut().filter(|(peer, _)| !in_reach.contains(**peer)) {
-            *report = MemoryReport::unmeasured(report.limit);
-        }
+    /// Returns the part of the limit that other programs use. The margin covers up to half of its own size.
+    pub(crate) fn taken(&self) -> u64 {
+        let taken = self.limit.saturating_sub(self.neighbours.left);
+        if taken > self.report().margin() / 2 { taken } else { 0 }
+    }
+
+    /// Returns the memory of this node as if its limit were what other programs leave.
+    fn left(&self) -> MemoryReport {
+        let left = MemoryReport::unmeasured(self.limit - self.taken());
+        MemoryReport { unlisted: left.unlisted.max(self.lasting()), ..left }
+    }
+
+    fn follow_neighbours(&mut self) {
+        let left = self.left();
+        // The neighbours have peaks too, so the margin stays that of the whole limit.
+        let reserve = self.report().margin().max(left.limit / RESERVE_PART);
+        let size = left.limit.saturating_sub(self.lasting() + reserve).clamp(1, left.data_max());
+        self.neighbours.set_own((left.limit < self.limit).then_some(size));
     }
 
     pub(crate) fn report(&self) -> MemoryReport {
@@ -247,18 +213,21 @@ impl Budget {
 
     /// Returns the data that fit the smallest member, or 0 if this node has no limit.
     pub(crate) fn data_max(&self) -> u64 {
-        let of_peers = self.peers.values().map(|peer| peer.data_max());
+        let of_peers = self.members.reports().map(MemoryReport::data_max);
         if self.limit == 0 { 0 } else { of_peers.fold(self.report().data_max(), u64::min) }
     }
 
     /// Returns the bytes that this node has for everything but the data.
     fn room(&self) -> u64 {
-        self.report().room_beside(self.ledger.data)
+        self.left().room_beside(self.ledger.data).max(self.limit / ROOM_MIN_PART)
     }
 
     /// Like [`Budget::room`], for the member that has least.
     fn smallest_room(&self) -> u64 {
-        self.peers.values().map(|it| it.room_beside(self.ledger.data)).fold(self.room(), u64::min)
+        self.members
+            .reports()
+            .map(|it| it.room_beside(self.ledger.data))
+            .fold(self.room(), u64::min)
     }
 
     /// Returns the part of the room that the ledger leaves.
@@ -270,7 +239,7 @@ impl Budget {
     /// be returned to the system, but some may not be.
     pub(crate) fn free(&self) -> u64 {
         let latest = self.unlisted.map_or(0, |unlisted| unlisted.latest);
-        self.unused().saturating_sub(latest.saturating_sub(self.settled()))
+        self.unused().saturating_sub(latest.saturating_sub(self.left().unlisted))
     }
 
     /// Divides the room. The process must have a limit.
@@ -278,7 +247,8 @@ impl Budget {
         let (room, free, is_short) = (self.room(), self.free(), self.is_short());
         let queue_max = (free / QUEUES).clamp(room / QUEUE_MIN_PART, room / QUEUE_PART);
         let allowance = Allowance {
-            unsettled: queue_max,
+            // Every member holds these entries.
+            unsettled: queue_max.min(self.smallest_room() / QUEUE_PART),
             kept: if is_short || demand.is_input_waiting { 0 } else { room / 8 },
             kept_for_snapshot: if is_short { queue_max } else { room / 4 },
             received: (self.unused() + demand.receiving) / 3,
@@ -294,7 +264,7 @@ impl Budget {
     /// Returns the memory for large requests, in a cluster with this many members.
     pub(crate) fn input_room(&self, members: usize) -> InputRoom {
         // A peer can't refuse a write that this node admits.
-        let unclaimed = self.free_of_peers.values().copied().fold(self.free(), u64::min);
+        let unclaimed = self.members.free().fold(self.free(), u64::min);
         let requests = self.ledger.requests;
         let available = unclaimed.saturating_sub(cost_of_request(requests) - requests);
         // All members admit requests into the same memory, so each takes only its share beyond the oldest one.
@@ -330,8 +300,12 @@ impl Budget {
     }
 
     fn settled(&self) -> u64 {
-        let low = self.unlisted.map_or(0, |Unlisted { lows, .. }| lows[0].min(lows[1]));
-        low.max(self.unlisted_min())
+        self.lasting().max(self.unlisted_min())
+    }
+
+    /// Returns the unlisted memory that has lasted for [`SETTLING`].
+    fn lasting(&self) -> u64 {
+        self.unlisted.map_or(0, |Unlisted { lows, .. }| lows[0].min(lows[1]))
     }
 
     fn unlisted_min(&self) -> u64 {
@@ -342,6 +316,7 @@ impl Budget {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::{members::Votes, record::NodeId};
 
     const MIB: u64 = 1 << 20;
 
@@ -390,15 +365,30 @@ mod tests {
     #[test]
     fn the_smallest_member_counts_while_it_is_one() {
         let (mut large, small) = (budget(4096, 100), budget(512, 100));
-        large.on_reported(NodeId(1), small.report(), 7);
+        large.members.on_reported(NodeId(1), small.report(), 7);
         assert_eq!(large.input_room(2).available, 7);
         assert_eq!((large.data_max(), large.smallest_room()), (small.data_max(), small.room()));
-        large.on_reported(NodeId(1), MemoryReport { ceiling: 5, ..small.report() }, 7);
+        large.members.on_reported(NodeId(1), MemoryReport { ceiling: 5, ..small.report() }, 7);
         assert_eq!(large.data_max(), 5);
-        large.follow_peers(|_| true, Votes::default());
+        large.members.follow_peers(|_| true, Votes::default());
         assert_eq!(large.data_max(), small.data_max(), "its limit counts while it is down");
-        large.follow_peers(|_| false, Votes::default());
+        large.members.follow_peers(|_| false, Votes::default());
         assert_eq!(large.data_max(), 3536 * MIB);
+    }
+
+    #[test]
+    fn other_programs_take_room_and_stop_the_growth_but_leave_the_limit_of_the_data() {
+        let beside = |others: u64, resident| {
+            let budget = &mut budget(1024, 200);
+            budget.on_left((1024 - others) * MIB);
+            measure(budget, 0..10, resident);
+            assert_eq!(budget.data_max(), 848 * MIB);
+            (budget.neighbours.growth_max().map(|size| size / MIB), budget.room() / MIB)
+        };
+        assert_eq!(beside(32, 220), (None, 712));
+        assert_eq!(beside(512, 220), (Some(378), 200));
+        assert_eq!(beside(512, 400), (Some(248), 48), "its own waste counts too");
+        assert_eq!(beside(1024, 220), (Some(0), 16));
     }
 
     /// Returns a budget with a room of 640 MiB, of which the clients hold `clients` MiB.

@@ -231,10 +231,11 @@ impl Node {
 
     pub(crate) fn tick(&mut self, now: Now) {
         let timeout = self.setup.timing.silence;
-        self.monitoring.observer.reach.log_obstacle(now.mono, self.cluster.obstacle(), timeout);
+        let obstacle = self.cluster.obstacle().filter(|_| !self.is_too_small());
+        self.monitoring.observer.reach.log_obstacle(now.mono, obstacle, timeout);
         self.maybe_join_repair(now);
         let is_stopping = self.stopping.draining.is_some();
-        if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off {
+        if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off && !self.is_too_small() {
             self.monitoring.observer.reach.look(now.mono, &self.members, &self.peers, timeout);
         }
         self.with_leaderless(|replica, log, quorum, gc, _| {
@@ -309,6 +310,10 @@ impl Node {
 
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
+        if self.capacity.budget.members.is_too_small() {
+            self.capacity.eviction.due_at = None;
+            return;
+        }
         let databases = Databases::of(&self.replica.store, &self.tables);
         let own = &self.setup.settings;
         if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, databases, own) {
@@ -535,6 +540,7 @@ impl Node {
             || self.trails_in_indexes()
             || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full
+            || self.capacity.budget.members.is_too_small()
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
 
         let limits = self.setup.request_limits();

@@ -3,6 +3,7 @@
 //! This module owns no state. It fills the ledger from the components, and gives each one the share of the room that
 //! the budget has computed.
 
+use super::member_memory;
 use crate::{
     LinkId, Node,
     capacity::{
@@ -13,12 +14,15 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
+    protocol::Protocol,
     record::NodeId,
     time::{Instant, Millis, Now},
 };
 
 /// How often the shares are computed again while something waits for memory.
 const RETRY: Millis = Millis(10);
+/// The first protocol with [`Frame::GrowthMax`].
+const HAS_GROWTH_MAX: Protocol = Protocol(22);
 
 /// The methods that drivers and simulations call.
 impl Node {
@@ -30,7 +34,14 @@ impl Node {
             let counted = counted(self.databases());
             self.capacity.budget.on_resident(now.mono, resident_bytes, counted);
             self.capacity.watch.is_on = true;
+            self.capacity.loads.resident = resident_bytes;
         }
+    }
+
+    /// Reports the bytes that other programs leave for the process, or `u64::MAX`. That takes effect with the next
+    /// [`Node::handle_resident`].
+    pub fn handle_memory_left(&mut self, bytes: u64) {
+        self.capacity.budget.on_left(bytes);
     }
 
     /// Whether something waits for memory, so that the driver should return free memory to the system without delay.
@@ -44,6 +55,12 @@ impl Node {
     #[must_use]
     pub fn read_size_max(&self, link: LinkId) -> usize {
         self.clients.table.read_size_max(link)
+    }
+
+    /// Whether this node has disconnected because its memory does not hold the data of its cluster.
+    #[must_use]
+    pub const fn is_too_small(&self) -> bool {
+        self.capacity.budget.members.is_too_small()
     }
 
     /// Returns the bytes of data and buffers that the node holds.
@@ -73,8 +90,10 @@ impl Node {
 
     /// Tells the peers what this node has room for.
     pub(crate) fn report_memory(&mut self) {
+        member_memory::report(self);
         let (budget, peers) = (&mut self.capacity.budget, &mut self.peers);
-        budget.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
+        budget.members.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
+        budget.neighbours.follow_peers(peers.in_reach());
         if budget.limit() == 0 {
             return;
         }
@@ -82,19 +101,33 @@ impl Node {
         budget.reported_free = free;
         for peer in peers.iter_mut() {
             peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
+            let shared = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
+            if shared >= Some(HAS_GROWTH_MAX) {
+                peer.ask(&Frame::GrowthMax { size: budget.neighbours.report() });
+            }
         }
     }
 
     pub(crate) fn on_memory(&mut self, from: NodeId, frame: Frame<'_>) {
+        if let Frame::GrowthMax { size } = frame {
+            self.capacity.budget.neighbours.on_reported(from, size);
+            return self.follow_data_limit();
+        }
         let Frame::Memory { limit, rest: unlisted, ceiling, free } = frame else { return };
-        self.capacity.budget.on_reported(from, MemoryReport { limit, unlisted, ceiling }, free);
+        self.capacity.budget.members.on_reported(
+            from,
+            MemoryReport { limit, unlisted, ceiling },
+            free,
+        );
         self.follow_data_limit();
     }
 
-    fn follow_data_limit(&mut self) {
+    pub(super) fn follow_data_limit(&mut self) {
+        member_memory::judge(self);
         let data_max = self.capacity.budget.data_max();
         self.setup.settings.process_data_max = data_max;
-        self.capacity.is_near_limit = counted(self.databases()) > data_max / 4 * 3 && data_max > 0;
+        let lowest = data_max.min(self.capacity.budget.neighbours.growth_max().unwrap_or(u64::MAX));
+        self.capacity.is_near_limit = counted(self.databases()) > lowest / 4 * 3 && lowest > 0;
     }
 }
 
@@ -105,6 +138,7 @@ impl Node {
     pub(crate) fn maybe_share_memory(&mut self, now: Now) {
         if self.capacity.watch.is_on || self.clients.table.has_large_inputs() {
             self.share_memory(now);
+            member_memory::follow_verdicts(self, now);
         }
     }
 
@@ -114,6 +148,7 @@ impl Node {
             return self.lift_shares(now);
         }
         self.capacity.budget.ledger = self.ledger();
+        let declines_snapshots = super::loading::watch_snapshot(self, now);
         self.close_slow_readers();
         self.follow_data_limit();
         let is_input_waiting = self.admit_inputs(now);
@@ -123,13 +158,16 @@ impl Node {
 
         let unsent = if self.raft().leads().is_some() { self.links.unsent_size() } else { 0 };
         let windows = self.setup.limits.entries_window * (self.members.len() as u64 - 1);
-        let shares = self.capacity.budget.shares(Demand {
+        let mut shares = self.capacity.budget.shares(Demand {
             saved: self.tables.old_values.saved_size().map(|size| size as u64),
             receiving: self.strong.replicator.post.begun_size() as u64,
             // What the links hold beyond the windows of entries are mostly replies to the reads of followers that lag.
             unsent_replies: (unsent as u64).saturating_sub(windows),
             is_input_waiting,
         });
+        // The next leader runs the writes that wait.
+        shares.allowance.holds_writes |=
+            self.capacity.budget.members.is_too_small() && self.raft().leads().is_some();
         let (allowance, watch) = (shares.allowance, &mut self.capacity.watch);
         watch.is_on = allowance.holds_writes
             || allowance.holds_attempts
@@ -138,6 +176,7 @@ impl Node {
         watch.due_at = (is_input_waiting || allowance.holds_writes).then(|| now.mono + RETRY);
         self.setup.shares = shares;
         self.strong.set_allowance(allowance);
+        self.strong.replicator.declines_snapshots = declines_snapshots;
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
         self.drop_stalled_snapshots(now, allowance.holds_writes);
     }
@@ -146,6 +185,7 @@ impl Node {
     fn lift_shares(&mut self, now: Now) {
         (self.capacity.watch, self.setup.shares) = (Watch::default(), Shares::default());
         self.strong.set_allowance(self.setup.shares.allowance);
+        self.strong.replicator.declines_snapshots = false;
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
         self.clients.table.set_room(usize::MAX, usize::MAX, 0);
         let (all, timing) = (u64::MAX / 8, &self.setup.timing);
