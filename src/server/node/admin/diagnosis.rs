@@ -3,7 +3,13 @@
 use super::{horizon, indexes, shards::shard_problems};
 use crate::{
     Busy, Node,
-    capacity::{self, disk::checkpoint_estimate, memory::of_strong, stall::STALL},
+    capacity::{
+        self,
+        disk::checkpoint_estimate,
+        loading::{Overflow, SNAPSHOT_PAUSE},
+        memory::of_strong,
+        stall::STALL,
+    },
     lineage,
     monitoring::{
         expiry::expiry_warning,
@@ -470,6 +476,16 @@ fn client_of_busy(node: &Node, frame: &Busy) -> Option<String> {
     Some(format!("a client of {}", member.map_or("another shard", |member| &member.name)))
 }
 
+/// Describes the refusal of a snapshot, and what to do.
+pub(crate) fn describe_refused_snapshot(overflow: Overflow) -> String {
+    format!(
+        "the leader's snapshot does not fit in memory: {overflow}. This node has kept its files, and tries again \
+         every {} s; give it as much memory as the other members have (max-process-memory, or its container), or \
+         delete keys",
+        SNAPSHOT_PAUSE.0 / 1000
+    )
+}
+
 /// Describes the problem if this node is still catching up. A missing majority is reported as a different problem.
 fn catch_up_problem(node: &Node) -> Option<String> {
     if !node.clients.accounts.admission.serves() {
@@ -479,7 +495,7 @@ fn catch_up_problem(node: &Node) -> Option<String> {
         );
     }
     if let Some(overflow) = node.capacity.loads.refused_snapshot() {
-        return Some(crate::handlers::loading::describe_refusal(overflow));
+        return Some(describe_refused_snapshot(overflow));
     }
     (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum())
         .then(|| {

@@ -4,7 +4,8 @@ use std::fmt;
 
 use crate::{
     Node,
-    capacity::loading::{Overflow, SNAPSHOT_PAUSE, kept_in_replay, loadable},
+    admin::diagnosis::describe_refused_snapshot,
+    capacity::loading::{Overflow, kept_in_replay, loadable},
     monitoring::problems::size,
 };
 use base::{
@@ -96,16 +97,6 @@ impl fmt::Display for Overflow {
     }
 }
 
-/// Describes the refusal of a snapshot, and what to do.
-pub(crate) fn describe_refusal(overflow: Overflow) -> String {
-    format!(
-        "the leader's snapshot does not fit in memory: {overflow}. This node has kept its files, and tries again \
-         every {} s; give it as much memory as the other members have (max-process-memory, or its container), or \
-         delete keys",
-        SNAPSHOT_PAUSE.0 / 1000
-    )
-}
-
 /// Makes room for a snapshot that is being loaded, or refuses it. The ledger must be current. Returns whether further
 /// snapshots are declined.
 pub(super) fn watch_snapshot(node: &mut Node, now: Now) -> bool {
@@ -124,7 +115,7 @@ pub(super) fn watch_snapshot(node: &mut Node, now: Now) -> bool {
             && !planted(Mutant::LoadsEverySnapshot)
         {
             loads.on_snapshot_refused(now.mono, overflow);
-            tracing::error!(problem = "catching_up", "{}", describe_refusal(overflow));
+            tracing::error!(problem = "catching_up", "{}", describe_refused_snapshot(overflow));
             node.strong.replicator.refuse_snapshot(&mut node.tables);
         }
     }
