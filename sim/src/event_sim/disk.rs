@@ -407,7 +407,7 @@ impl World<'_> {
             let mut node = self.new_node(id, NodeConfig { seed, ..config.clone() });
             let Host { drive, memory_limit, .. } = &mut self.hosts[id];
             let was_closed = drive.is_closed();
-            let mut replay = |entry: Entry<'_>| memory_limit.replay(&mut node, entry);
+            let mut replay = |entry: Entry<'_>| memory_limit.replay(&mut node, now, entry);
             match drive.open(&home, now.wall_ms, &mode, segment_size, disaster, &mut replay) {
                 Ok(found) => {
                     drive.rotten.clear();

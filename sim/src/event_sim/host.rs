@@ -133,10 +133,10 @@ pub(super) struct MemoryLimit {
 
 impl MemoryLimit {
     /// Passes an entry of its files to a starting node.
-    pub(super) fn replay(self, node: &mut Node, entry: log::Entry<'_>) {
+    pub(super) fn replay(self, node: &mut Node, now: Now, entry: log::Entry<'_>) {
         match self.of_replay {
             0 => node.recover(entry),
-            limit => _ = node::Replaying::new(node, limit).take(entry),
+            limit => _ = node::Replaying::new(node, limit, now.wall_ms).take(entry),
         }
     }
 }
