@@ -260,6 +260,19 @@ impl MembershipOptions<'_> {
             .transpose()?)
     }
 
+    fn ask(
+        &self,
+        member: &MemberAddress,
+        add: bool,
+        tls: Option<&mut Tls>,
+    ) -> std::io::Result<JoinResponse> {
+        if add {
+            ask_to_be_added(member, self.own(), self.memory_limit, tls)
+        } else {
+            send_join_request(member, self.own(), false, tls)
+        }
+    }
+
     fn join(&self) -> Result<Members, Failure> {
         // This also checks that the directory is usable, before the cluster depends on this node.
         let names = self.own_directory()?.names()?;
@@ -277,12 +290,7 @@ impl MembershipOptions<'_> {
         let mut retry = Retry::within(JOIN_TIMEOUT, PAUSE);
         let (mut logged, mut why) = (Vec::new(), "--join names only this node itself".to_owned());
         for member in self.join.iter().filter(|member| *member != own).cycle() {
-            let response = if may_add {
-                ask_to_be_added(member, own, self.memory_limit, tls.as_mut())
-            } else {
-                send_join_request(member, own, false, tls.as_mut())
-            };
-            why = match response {
+            why = match self.ask(member, may_add, tls.as_mut()) {
                 Ok(JoinResponse::Configuration { configuration, .. }) if !may_add => {
                     match Members::joining(configuration, own) {
                         Some(members) => return Ok(members),

@@ -285,19 +285,8 @@ impl RaftLog {
                 && self.unsettled_size() <= allowance.unsettled)
     }
 
-    /// Makes a follower that lacks a committed entry ask for a snapshot instead of the entries. That is as safe as a
-    /// snapshot that the leader has decided on: a quorum without this member has all that it discards.
-    pub fn give_up_replay(&mut self) {
-        if self.is_whole() && self.raft.leader_commit() > self.raft.last().index {
-            tracing::info!(
-                "the entries that this node has missed exceed its memory; it asks for a snapshot"
-            );
-            self.discard_tables();
-        }
-    }
-
     /// Declares the tables unusable. This node can't lead until it has loaded a snapshot.
-    pub(crate) fn discard_tables(&mut self) {
+    pub fn discard_tables(&mut self) {
         self.content = Content::Missing;
         self.raft.set_fitness(Fitness::Void);
     }

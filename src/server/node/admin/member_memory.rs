@@ -2,12 +2,13 @@
 
 use crate::{
     Node,
-    capacity::members::{describe_limit, describe_shortfall},
-    monitoring::problems::Kind,
+    capacity::members::{Usage, exceeds, share_of},
+    monitoring::problems::{Kind, size},
 };
 
 const ADVICE: &str = "give it as much memory as the other members have, or delete keys, and it goes on by itself. \
-    To shrink the whole cluster, lower the limits of a majority; see docs/reference/limits.md#members-with-different-limits";
+    To shrink the whole cluster, lower the limits of a majority; see \
+    docs/reference/limits.md#members-with-different-limits";
 
 pub(super) fn own_problem(node: &Node) -> Option<(Kind, String)> {
     let budget = &node.capacity.budget;
@@ -27,4 +28,28 @@ pub(super) fn peer_problem(node: &Node) -> Option<(Kind, String)> {
         let effect = "The cluster has more, and counts such a member as down";
         (Kind::MemberTooSmall, format!("{}. {effect}; {ADVICE}", all.join("; ")))
     })
+}
+
+impl Usage {
+    /// Returns why a node whose process has this limit must not join the sender's cluster, if it must not.
+    #[must_use]
+    pub fn objection_to_join(self, limit: u64) -> Option<String> {
+        exceeds(self.data.bytes, limit, true).then(|| {
+            let shortfall = describe_shortfall(limit, self.data.bytes);
+            format!("this node {shortfall}; give it as much memory as the members have")
+        })
+    }
+}
+
+/// Completes a sentence about a member whose `limit` is too small for `bytes` of data.
+fn describe_shortfall(limit: u64, bytes: u64) -> String {
+    format!("{}, and the cluster has {}", describe_limit(limit), size(bytes))
+}
+
+fn describe_limit(limit: u64) -> String {
+    format!(
+        "may use {} of memory (max-process-memory, or its container's limit), which holds {} of data",
+        size(limit),
+        size(share_of(limit))
+    )
 }

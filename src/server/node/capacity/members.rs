@@ -13,7 +13,7 @@ use base::{
 };
 
 use super::report::MemoryReport;
-use crate::{monitoring::problems::size, wire::Frame};
+use crate::wire::Frame;
 
 /// A member that the cluster goes by stays until the data exceed its share by the share divided by this. That is more
 /// than writes can add above the limit, and less than the reserve of the process.
@@ -57,36 +57,15 @@ impl Usage {
             self;
         Frame::MemoryUsage { limit, index, bytes, is_too_small, is_receiver_too_small }
     }
-
-    /// Returns why a node whose process has this limit must not join the sender's cluster, if it must not.
-    #[must_use]
-    pub fn objection_to_join(self, limit: u64) -> Option<String> {
-        exceeds(self.data.bytes, limit, true).then(|| {
-            let shortfall = describe_shortfall(limit, self.data.bytes);
-            format!("this node {shortfall}; give it as much memory as the members have")
-        })
-    }
-}
-
-/// Completes a sentence about a member whose `limit` is too small for `bytes` of data.
-pub(crate) fn describe_shortfall(limit: u64, bytes: u64) -> String {
-    format!("{}, and the cluster has {}", describe_limit(limit), size(bytes))
-}
-
-pub(crate) fn describe_limit(limit: u64) -> String {
-    format!(
-        "may use {} of memory (max-process-memory, or its container's limit), which holds {} of data",
-        size(limit),
-        size(share_of(limit))
-    )
 }
 
 /// Returns the bytes of data that a process with this limit is planned to hold.
-fn share_of(limit: u64) -> u64 {
+pub(crate) fn share_of(limit: u64) -> u64 {
     if limit == 0 { u64::MAX } else { MemoryReport::unmeasured(limit).data_max() }
 }
 
-fn exceeds(bytes: u64, limit: u64, is_entering: bool) -> bool {
+/// Whether `bytes` of data are too many for a process with this limit.
+pub(crate) fn exceeds(bytes: u64, limit: u64, is_entering: bool) -> bool {
     let (share, part) = (share_of(limit), if is_entering { ENTERING_PART } else { STAYING_PART });
     let tolerance = if planted(Mutant::DropsFullMember) { 0 } else { share / part };
     bytes > share.saturating_add(tolerance)
@@ -148,10 +127,8 @@ pub(crate) struct MemberMemory {
 /// Reports.
 impl MemberMemory {
     pub(crate) fn on_reported(&mut self, from: NodeId, report: MemoryReport, free: u64) {
-        if !planted(Mutant::IgnoresSmallestMember) {
-            let verdict = self.peers.get(&from).map(|peer| peer.verdict).unwrap_or_default();
-            self.peers.insert(from, PeerMemory { report, free: Some(free), verdict });
-        }
+        let verdict = self.peers.get(&from).map(|peer| peer.verdict).unwrap_or_default();
+        self.peers.insert(from, PeerMemory { report, free: Some(free), verdict });
     }
 
     pub(crate) fn on_usage(&mut self, now: Instant, from: NodeId, usage: Usage) {
@@ -161,7 +138,7 @@ impl MemberMemory {
             self.peers.remove(&from);
         } else if let Some(peer) = self.peers.get_mut(&from) {
             peer.report = if peer.report.limit == usage.limit { peer.report } else { report };
-        } else if !planted(Mutant::IgnoresSmallestMember) {
+        } else {
             self.peers.insert(from, PeerMemory { report, free: None, verdict: Verdict::default() });
         }
     }
@@ -194,7 +171,7 @@ impl MemberMemory {
     }
 
     fn counted(&self) -> impl Iterator<Item = &PeerMemory> {
-        let peers = self.peers.values();
+        let peers = self.peers.values().filter(|_| !planted(Mutant::IgnoresSmallestMember));
         peers.filter(|peer| !peer.verdict.is_too_small || planted(Mutant::GoesByTooSmallMember))
     }
 }
@@ -245,8 +222,8 @@ impl MemberMemory {
         let limits = limits.chain([(own.id, own.limit)]);
         let no_larger = limits.filter(|(_, other)| !exceeds(share_of(*other), limit, true));
         let larger = own.quorums.voters().without(no_larger.map(|(id, _)| id).collect());
-        let is_any_enough = planted(Mutant::GoesByLargestMember) && larger.count() > 0;
-        (own.quorums.is_met(larger) || is_any_enough) && !own.has_earlier_release
+        own.quorums.off_by(-1, planted(Mutant::GoesByLargestMember)).is_met(larger)
+            && !own.has_earlier_release
     }
 
     fn says_too_small(&self, peer: NodeId) -> bool {

@@ -21,7 +21,7 @@ use base::{
 /// The first protocol with [`Frame::MemoryUsage`].
 const PROTOCOL: Protocol = Protocol(22);
 /// A leader that is too small has this many election timeouts to hand over.
-const HANDOVER_TIMEOUTS: u64 = 2;
+const TRANSFER_TIMEOUTS: u64 = 2;
 
 pub(super) fn judge(node: &mut Node) {
     let is_earlier = |peer| node.cluster.protocol_of(peer).is_some_and(|it| it < PROTOCOL);
@@ -43,10 +43,10 @@ pub(super) fn judge(node: &mut Node) {
 pub(super) fn follow_verdicts(node: &mut Node, now: Now) {
     let members = &mut node.capacity.budget.members;
     if std::mem::take(&mut members.needs_snapshot) && !planted(Mutant::ReplaysBeyondLimit) {
-        node.strong.replicator.log.give_up_replay();
+        give_up_replay(node);
     }
     if std::mem::take(&mut members.has_changed) {
-        let until = now.mono + Millis(HANDOVER_TIMEOUTS * node.setup.timing.silence.0);
+        let until = now.mono + Millis(TRANSFER_TIMEOUTS * node.setup.timing.silence.0);
         members.leads_until = members.is_too_small().then(|| members.leads_until.unwrap_or(until));
         node.update_service();
         report(node);
@@ -54,9 +54,18 @@ pub(super) fn follow_verdicts(node: &mut Node, now: Now) {
     let Some(until) = node.capacity.budget.members.leads_until else { return };
     if node.raft().leads().is_none() || until <= now.mono {
         node.capacity.budget.members.leads_until = None;
-        if !planted(Mutant::TooSmallMemberStays) {
-            node.close_all(now, Vec::from_iter(node.peers.links()));
-        }
+        node.close_all(now, Vec::from_iter(node.peers.links()));
+    }
+}
+
+/// Makes a follower that lacks a committed entry ask for a snapshot instead of the entries (P7). That is as safe as a
+/// snapshot that the leader has decided on: a quorum without this member has all that it discards.
+fn give_up_replay(node: &mut Node) {
+    if node.strong.log().is_whole() && node.raft().leader_commit() > node.raft().last().index {
+        tracing::info!(
+            "the entries that this node has missed exceed its memory; it asks for a snapshot"
+        );
+        node.strong.replicator.log.discard_tables();
     }
 }
 
