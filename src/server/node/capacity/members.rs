@@ -222,8 +222,8 @@ impl MemberMemory {
         let limits = limits.chain([(own.id, own.limit)]);
         let no_larger = limits.filter(|(_, other)| !exceeds(share_of(*other), limit, true));
         let larger = own.quorums.voters().without(no_larger.map(|(id, _)| id).collect());
-        own.quorums.off_by(-1, planted(Mutant::GoesByLargestMember)).is_met(larger)
-            && !own.has_earlier_release
+        !own.has_earlier_release
+            && (own.quorums.is_met(larger) || planted(Mutant::GoesByLargestMember))
     }
 
     fn says_too_small(&self, peer: NodeId) -> bool {
