@@ -23,10 +23,12 @@ fn is_behind(stage: &Stage, node: usize) -> bool {
 }
 
 fn set_limit(stage: &mut Stage, memory_max: u64) {
-    for node in 0..stage.cluster.len() {
-        let (node, _) = stage.cluster.drive(node).expect("it runs");
-        node.set_settings(Settings { memory_max, memory_excess: EXCESS, ..*node.settings() });
-    }
+    (0..stage.cluster.len()).for_each(|node| set_limit_at(stage, node, memory_max));
+}
+
+fn set_limit_at(stage: &mut Stage, node: usize, memory_max: u64) {
+    let (node, _) = stage.cluster.drive(node).expect("it runs");
+    node.set_settings(Settings { memory_max, memory_excess: EXCESS, ..*node.settings() });
 }
 
 fn status(stage: &mut Stage, node: usize) -> Value {
@@ -115,6 +117,84 @@ fn a_failed_index_is_built_when_there_is_room_and_displaces_no_other() {
         set_limit(&mut stage, 10 * limit);
         stage.run(1000);
         (0..3).all(|node| stage.ask(node, COUNT) == ":1" && problems(&mut stage, node).is_empty())
+    });
+}
+
+/// Creates an index of 100 documents that is too large for the leader alone, and returns that node.
+fn fail_at_leader(stage: &mut Stage) -> usize {
+    let leader = stage.leader(0);
+    stage.ask(0, &Vec::from_iter((0..100).map(|number| tagged(number, 100))).join(";"));
+    set_limit_at(stage, leader, memory(stage, leader) + 100_000);
+    assert_eq!(stage.ask(0, "FT.CREATE i SCHEMA t TAG"), "+OK");
+    stage.run(2000);
+    assert_eq!(problems(stage, leader), ["index_failed"]);
+    leader
+}
+
+#[test]
+fn a_member_whose_index_has_failed_leads_only_if_no_other_can() {
+    holds_but_not_with(Mutant::LeadsWithoutIndex, || {
+        let stage = &mut Stage::new(1, 3);
+        fail_at_leader(stage) != stage.leader(0)
+    });
+    // If it has failed everywhere, the leadership can still be moved.
+    let stage = &mut Stage::new(1, 3);
+    stage.ask(0, &tagged(0, 1000));
+    set_limit(stage, memory(stage, 0) + 100_000);
+    let (leader, [other, _]) = (stage.leader(0), stage.followers(0));
+    peak_after(stage, &format!("FT.CREATE i SCHEMA {}", fields(20, "TAG")));
+    stage.run(2000);
+    assert_eq!((stage.ask(other, COUNT), stage.leader(0)), ("-OOM".to_owned(), leader));
+    assert_eq!(stage.ask(other, "CLUSTER FAILOVER"), "+OK");
+    stage.run(2000);
+    assert_eq!(stage.leader(0), other);
+}
+
+#[test]
+fn a_member_whose_index_has_failed_has_its_searches_answered() {
+    holds_but_not_with(Mutant::RefusesSearches, || {
+        let stage = &mut Stage::new(1, 3);
+        let (node, long) = (fail_at_leader(stage), "FT.SEARCH i @t:{7x7}");
+        let call = "redis.call('FT.SEARCH', 'i', '@t:{7x7}')";
+        let requests = [
+            format!("{long};{COUNT};{long};GET K0"),
+            format!("READONLY;{long}"),
+            format!("MULTI;GET K0;{long};EXEC"),
+            format!("MULTI;SET a b;{long};EXEC"),
+            format!("EVAL_RO \"return {call}\" 0"),
+            format!("EVAL \"redis.call('SET', 'a', 'b') return {call}\" 0"),
+            "FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT 0 WITHCURSOR".to_owned(),
+        ];
+        assert!(stage.ask(node, "FT.INFO i").contains("+background +OOM"));
+        requests.iter().all(|request| {
+            let expected = stage.ask(stage.leader(0), request);
+            assert!(!expected.contains("-OOM") && !expected.contains("-ERR"), "{expected}");
+            stage.ask(node, request) == expected
+        })
+    });
+}
+
+#[test]
+fn a_failed_index_is_built_as_soon_as_it_fits() {
+    let is_built = |stage: &mut Stage, node| {
+        stage.run(5000);
+        problems(stage, node).is_empty() && stage.ask(node, "FT.INFO i").contains("+indexing :0")
+    };
+    holds_but_not_with(Mutant::IndexAwaitsAmpleRoom, || {
+        let stage = &mut Stage::new(1, 3);
+        let node = fail_at_leader(stage);
+        let needed = memory(stage, stage.leader(0));
+        set_limit_at(stage, node, needed * 3 / 4);
+        assert!(!is_built(stage, node));
+        set_limit_at(stage, node, needed);
+        is_built(stage, node)
+    });
+    // Deleted documents free little memory here, but the index needs much less.
+    holds_but_not_with(Mutant::IndexAwaitsAmpleRoom, || {
+        let stage = &mut Stage::new(1, 3);
+        let node = fail_at_leader(stage);
+        stage.ask(0, &Vec::from_iter((10..100).map(|number| format!("DEL d{number}"))).join(";"));
+        is_built(stage, node)
     });
 }
 

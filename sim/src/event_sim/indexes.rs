@@ -1,7 +1,8 @@
 //! The oracle `indexes`: a client creates an index that needs more memory than the nodes have.
 //!
 //! No node may exceed its limit by more than one step of indexing. When the limit is lifted, every node must build the
-//! index by itself. This runs after the other checks, which don't know the index.
+//! index by itself. In some cases only the leader has a limit. It must then hand over, have its searches answered, and
+//! build the index once it has just enough memory. This runs after the other checks, which don't know the index.
 
 use data::{command::parameters::Settings, store::strong::LocalIndex};
 use node::Node;
@@ -40,8 +41,11 @@ pub(super) fn create_oversized_index(world: &mut World<'_>) -> Result<(), Failur
     }
     let mut chance = Chance::new(world.case.seed, "oversized index", 0);
     let (count, evicts) = (world.hosts.len(), chance.percent(30));
-    let limits = Vec::from_iter((0..count).map(|id| world.used_in_cluster_of(id) + ROOM));
-    for (id, &bytes) in limits.iter().enumerate() {
+    let leader = members(world).into_iter().find(|(_, node)| node.raft().leads().is_some());
+    let lone = leader.map(|(id, _)| id).filter(|_| !evicts && chance.percent(50));
+    let limited = (0..count).filter(|id| lone.is_none_or(|lone| lone == *id));
+    let limits = Vec::from_iter(limited.map(|id| (id, world.used_in_cluster_of(id) + ROOM)));
+    for &(id, bytes) in &limits {
         if let Some(node) = world.hosts[id].node.as_mut() {
             node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });
         }
@@ -59,7 +63,7 @@ pub(super) fn create_oversized_index(world: &mut World<'_>) -> Result<(), Failur
             break;
         }
         world.advance(step_ms)?;
-        for (id, limit) in limits.iter().enumerate() {
+        for &(id, limit) in &limits {
             let used = world.node(id).map_or(0, |node| node.databases().resident_bytes().0);
             if used > limit + EXCESS.max(limit / 8) + OVERSHOOT {
                 let detail =
@@ -68,7 +72,73 @@ pub(super) fn create_oversized_index(world: &mut World<'_>) -> Result<(), Failur
             }
         }
     }
+    if let Some(id) = lone {
+        check_lone_failure(world, id)?;
+    }
     lift_limits(world)
+}
+
+/// Checks what follows if the index has failed at the node `id`, while another member has it.
+fn check_lone_failure(world: &mut World<'_>, id: usize) -> Result<(), Failure> {
+    wait_for(world, "indexes are still being built", |world| {
+        Ok(members(world).into_iter().all(|(_, node)| !node.tables().indexes.is_behind()))
+    })?;
+    let has_failed = |world: &World<'_>| index_at(world, id).is_some_and(LocalIndex::is_missing);
+    let has_index = |world: &World<'_>, other: usize| {
+        world.node(other).is_some_and(|node| node.tables().indexes.are_built())
+            && index_at(world, other).is_some()
+    };
+    let is_elsewhere = members(world)
+        .into_iter()
+        .any(|(other, _)| world.case.cluster_of(id).contains(&other) && has_index(world, other));
+    if !has_failed(world) || !is_elsewhere {
+        return Ok(());
+    }
+    wait_for(world, &format!("n{id} leads without the index, although another can"), |world| {
+        let Some(raft) = world.node(id).map(Node::raft) else { return Ok(true) };
+        Ok(raft.leads().is_none() || !raft.followers().any(|(member, ..)| raft.is_fit(member)))
+    })?;
+    wait_for(world, &format!("n{id} refuses searches, although another has the index"), |world| {
+        let leads = world.node(id).is_none_or(|node| node.raft().leads().is_some());
+        Ok(leads || search_at(world, id)?.is_none_or(|reply| !reply.starts_with(b"-OOM")))
+    })?;
+    let needed = world.used_in_cluster_of(id);
+    world.set_max_memory(id, needed + OVERSHOOT, false);
+    wait_for(world, &format!("n{id} does not build the index, although it just fits"), |world| {
+        Ok(!has_failed(world))
+    })
+}
+
+fn index_at<'a>(world: &'a World<'_>, id: usize) -> Option<&'a LocalIndex> {
+    world.node(id)?.tables().indexes.get(NAME.as_bytes())
+}
+
+/// Returns the beginning of the reply to a search, or `None` if the node takes no clients.
+fn search_at(world: &mut World<'_>, id: usize) -> Result<Option<Vec<u8>>, Failure> {
+    let Some((_, end, _)) = world.call_any(id, Owner::Nobody) else { return Ok(None) };
+    world.net.transmit(end, Segment::Bytes(encode_requests(&[format!("FT.SEARCH {NAME} *")])));
+    let mut reply = Vec::new();
+    wait_for(world, &format!("n{id} does not answer a search"), |world| {
+        reply.extend(world.net.read(end, usize::MAX));
+        Ok(reply.contains(&b'\n'))
+    })?;
+    Ok(Some(reply))
+}
+
+/// Lets time pass until something `holds`. Fails with `detail` if that takes too long.
+fn wait_for(
+    world: &mut World<'_>,
+    detail: &str,
+    mut holds: impl FnMut(&mut World<'_>) -> Result<bool, Failure>,
+) -> Result<(), Failure> {
+    let until_us = world.net.now_us + world.case.settle_ms() * 1000;
+    while !holds(world)? {
+        if world.net.now_us > until_us {
+            return Err(Failure::new(Kind::Liveness, ORACLE, detail));
+        }
+        world.advance(LOOK_MS)?;
+    }
+    Ok(())
 }
 
 /// Returns the running members of all shards.

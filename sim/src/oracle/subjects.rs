@@ -36,7 +36,8 @@ subjects! {
         "search",
         /// Members with the same keys give the same answers to approximate searches.
         "vectors",
-        /// An index that does not fit exceeds `max-memory` by little, and is built when the limit is lifted.
+        /// An index that does not fit exceeds `max-memory` by little, and is built once it fits. If another member
+        /// has it, the node does not lead, and its searches are answered.
         "indexes",
         /// Flushed values do not reappear.
         "flushed",

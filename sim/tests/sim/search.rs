@@ -56,7 +56,13 @@ fn a_user_who_exceeds_its_key_patterns_is_found() {
 fn bugs_in_the_states_of_an_index_are_found() {
     let options =
         Options { without: Features::of(Feature::ALL), ..Options::with(&[Feature::Search]) };
-    for mutant in [Mutant::FailedIndexStays, Mutant::IndexIgnoresLimit] {
+    for mutant in [
+        Mutant::FailedIndexStays,
+        Mutant::IndexAwaitsAmpleRoom,
+        Mutant::IndexIgnoresLimit,
+        Mutant::LeadsWithoutIndex,
+        Mutant::RefusesSearches,
+    ] {
         let case = (0..100)
             .map(|seed| Case::draw_with(seed, options))
             .find(|case| failing_oracle(case, Some(mutant)) == Some("indexes"))

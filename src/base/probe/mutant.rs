@@ -446,6 +446,14 @@ named! {
         IndexIgnoresLimit => "index_ignores_limit",
         /// A failed index is not built again when there is room for it.
         FailedIndexStays => "failed_index_stays",
+        /// A failed index is built again only when there is far more room than it needs.
+        IndexAwaitsAmpleRoom => "index_awaits_ample_room",
+        /// A member whose index has failed leads, although another has the index.
+        LeadsWithoutIndex => "leads_without_index",
+        /// A member whose index has failed refuses searches, although another has the index.
+        RefusesSearches => "refuses_searches",
+        /// The writes that are let through for the workers of a full queue may add any amount of data.
+        DrainsWithoutBound => "drains_without_bound",
         /// A restarted node counts as ready, and as a reason to stop another, before it has built its indexes.
         ReadyBeforeIndexes => "ready_before_indexes",
         /// A running node does not replace the files in which damage was found.

@@ -241,7 +241,7 @@ groups:
         expr: quorate_problem{problem="index_failed"} == 1
         labels: { severity: warning }
         annotations:
-          summary: "A search index does not fit into the memory of {{ $labels.instance }}, and its searches fail"
+          summary: "A search index does not fit into the memory of {{ $labels.instance }}"
           runbook: docs/reference/search.md#the-state-of-an-index
 
       - alert: QuorateDiskFull

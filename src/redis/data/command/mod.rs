@@ -7,7 +7,7 @@
 pub mod about;
 pub mod abridged;
 pub mod client_memory;
-
+pub mod draining;
 pub mod eviction;
 
 pub mod glob;

@@ -3,7 +3,7 @@
 use super::{Call, CallStats, DENIALS_MAX, budget};
 use crate::{
     acl::{Context, Denial, User},
-    command::{CommandError, CommandSet, Spec, op::Answer},
+    command::{CommandError, CommandSet, Spec, draining, op::Answer},
 };
 use base::{proto::Args, rng::Rng, time::Stopwatch};
 
@@ -143,7 +143,8 @@ impl<'a> Session<'a> {
         let Some(error) = self.call.shortage else { return Ok(()) };
         // As in Redis, lack of memory does not stop a script that has started to write. The scripts of job queues
         // remove a job and then add to other keys, so otherwise a full queue could never drain.
-        if called.is("denyoom") && !(self.has_called_write && error.starts_with("OOM")) {
+        let goes_on = self.has_called_write && draining::is_of_memory(error);
+        if !goes_on && draining::is_refused(error, called, request) {
             return Err(error.to_owned());
         }
         self.has_called_write |= called.is("write");

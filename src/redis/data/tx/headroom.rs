@@ -1,9 +1,11 @@
 //! How much a leader's requests may still add to memory and to the disks.
 //!
-//! The node computes a [`Headroom`] for each turn, and each write is subtracted from it. There are two rules:
+//! The node computes a [`Headroom`] for each turn, and each write is subtracted from it. There are three rules:
 //!
 //! - While a limit is exceeded, the commands that add data are refused before they run, as in Redis. A write that
 //!   crosses a limit, in either direction, ends the turn, so that the node can evict and decide again.
+//! - Some requests add data all the same, so that [full queues drain](crate::command::draining). One that ends beyond
+//!   the excess is undone and refused, unless the data have not grown.
 //! - A request that would go far beyond a limit is undone and refused, whatever its commands are.
 
 use base::probe::{Mutant, planted};
@@ -12,8 +14,10 @@ pub const EXCEEDS_MEMORY: &str = "OOM command not allowed when used memory > 'ma
     memory than max-memory or max-process-memory leaves; nothing written";
 pub const EXCEEDS_DISK: &str = "MISCONF the request needs more disk space than is free, for the log and a \
     checkpoint; not written. Free some space";
+pub(super) const EXCESS_IS_USED: &str = "OOM command not allowed when used memory > 'maxmemory'. The data exceed \
+    the limit by as much as the workers of a queue may add; nothing written. Delete keys or raise the limit";
 
-/// A write of up to [`Headroom::excess`] divided by this is never undone, so that full queues can be drained.
+/// A write of up to [`Headroom::excess`] divided by this is never undone for its size.
 const SMALL_PART: i64 = 512;
 
 /// All sizes are in bytes. What is left is negative while its limit is exceeded.
@@ -60,6 +64,11 @@ impl Headroom {
             return None;
         }
         self.refusal_of_large(growth, logged, written)
+    }
+
+    /// Whether a request that was let through during a shortage may keep its `growth`.
+    pub(super) fn has_excess_for(&self, growth: i64) -> bool {
+        growth <= (self.memory_left + self.excess).max(0) || planted(Mutant::DrainsWithoutBound)
     }
 
     /// Whether a write of `size` bytes is refused only during a shortage.

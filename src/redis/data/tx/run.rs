@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     command::{
-        Spec, Subscribe,
+        Spec, Subscribe, draining,
         spec::{Run, Scope},
         types::prefetch::{self, is_by_member},
     },
@@ -274,7 +274,7 @@ impl Requests {
                 let denial =
                     tx.caller.has_changed_user.then(|| users::denial(self, at, tx)).flatten();
                 let refusal = denial.or_else(|| self.refusal_by_standing(at, tx));
-                let shortage = tx.options.shortage.filter(|_| self.has_flag(at, "denyoom"));
+                let shortage = tx.options.shortage.filter(|error| self.lacks_room(at, error, tx));
                 let Some(error) = refusal.as_deref().or(shortage) else {
                     return Ok(self.admit_arguments(at, tx, replies));
                 };
@@ -314,11 +314,15 @@ impl Requests {
         true
     }
 
-    /// Whether request `at` has this command flag, or is a transaction with such a command. The commands of a script
-    /// are checked when it runs.
-    fn has_flag(&self, at: usize, flag: &str) -> bool {
-        let commands = self.commands(at).filter_map(|args| Spec::of(args).ok());
-        commands.chain([self.called(at)]).any(|called| called.is(flag))
+    /// Whether request `at` gets the error `shortage`, or is a transaction with a command that does. Also notes whether
+    /// it uses the excess. The commands of a script are checked when it runs.
+    fn lacks_room(&self, at: usize, shortage: &str, tx: &mut Tx<'_>) -> bool {
+        let queued = self.commands(at).filter_map(|args| Some((Spec::of(args).ok()?, args)));
+        tx.request.uses_excess = false;
+        queued.chain([(self.called(at), self.args(at))]).any(|(called, args)| {
+            tx.request.uses_excess |= draining::uses_excess(shortage, called);
+            draining::is_refused(shortage, called, args)
+        })
     }
 
     /// Checks after one of its commands whether a request may continue, or must be undone. Its changes start at byte
@@ -359,7 +363,8 @@ impl Requests {
             Err(Failure::Changes)
         } else {
             let demand = tx.demand(changes, reply_size);
-            let fits = tx.has_room(demand);
+            let fits =
+                tx.has_room(demand) && (!tx.request.uses_excess || tx.has_excess_for(demand));
             if fits && HAS_ENDED {
                 tx.take_room(demand);
             }

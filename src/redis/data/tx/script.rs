@@ -16,6 +16,7 @@ use crate::{
     command::{
         CommandError, Eval, Script, Spec,
         args::word,
+        draining,
         op::Answer,
         run::other,
         script,
@@ -146,6 +147,9 @@ impl ScriptCalls<'_, '_> {
             return follow_checks::check_shard(self.tx, called, request);
         } else if let Some(error) = follow_checks::refusal(self.tx, called) {
             return Err(error);
+        }
+        if let Some(shortage) = self.tx.options.shortage {
+            self.tx.request.uses_excess |= draining::uses_excess(shortage, called);
         }
         let tx = &*self.tx;
         if tx.is_sharded && called.scope() == Scope::Indexed {

@@ -109,6 +109,7 @@ impl FollowerReads {
                         audience: Some(&feeds.subscriptions.audience),
                         info: turn.info,
                         may_block: false,
+                        is_repeated: true,
                         block_state: block.as_ref().and_then(|block| block.saved.as_deref()),
                         shares_values: true,
                         whole_size_max,

@@ -20,8 +20,10 @@ pub(super) fn building_problem(node: &Node) -> Option<(Kind, String)> {
 
 pub(super) fn failed_problem(node: &Node) -> Option<(Kind, String)> {
     let names = names_of(node.tables().indexes.all.iter().filter(|index| index.has_failed()))?;
+    let outcome =
+        if node.tables().indexes.forwards_missing { "go to the leader" } else { "fail here" };
     let text = format!(
-        "there is no memory for {names}, so searches fail here; raise max-memory or max-process-memory or delete \
+        "there is no memory for {names}, so searches {outcome}; raise max-memory or max-process-memory or delete \
          keys, and building starts again, or send FT.DROPINDEX"
     );
     Some((Kind::IndexFailed, text))

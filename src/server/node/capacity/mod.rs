@@ -7,7 +7,7 @@ use std::hash::{Hash, Hasher};
 
 use base::{proto::Args, shards::ShardState, slot::Slot, time::Instant};
 use data::{
-    command::{Spec, eviction::Order, parameters::Settings},
+    command::{Spec, draining, eviction::Order, parameters::Settings},
     store::{Databases, RECORD_COST, strong::IndexLimits},
     tx::{EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom},
 };
@@ -91,7 +91,10 @@ impl Capacity {
         of_size: Option<&'static str>,
     ) -> Result<(), &'static str> {
         let shortage = self.shortage_in(db, databases, settings);
-        if let Some(error) = shortage.or(of_size)
+        let is_waived = |error| {
+            db == Db::STRONG && called.is("denyoom") && !draining::is_refused(error, called, args)
+        };
+        if let Some(error) = shortage.filter(|error| !is_waived(error)).or(of_size)
             && (called.is("denyoom")
                 || self.disk.is_stalled() && (called.may_write || called.runs_script()))
             && !is_for_other_shards(databases, db, called, args)

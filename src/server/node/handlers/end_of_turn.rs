@@ -438,7 +438,7 @@ impl Node {
         if self.strong.feeds.standbys.are_served(self.strong.log()) {
             self.strong.feeds.standbys.limits = standby_limits(self.settings());
         }
-        self.tables.limit_indexes(index_limits(self.databases(), self.settings()));
+        self.tables.limit_indexes(now.mono, index_limits(self.databases(), self.settings()));
         self.run_strong(now);
         if self.clients.replicas.is_on() {
             self.run_replicas(now);
@@ -528,11 +528,15 @@ impl Node {
         now: Now,
         work: impl FnOnce(&mut Engine, &mut Turn<'_>) -> T,
     ) -> T {
+        let lacks_index = self.tables.indexes.has_missing() && self.peers.have_indexes();
+        self.tables.indexes.forwards_missing =
+            lacks_index && self.raft().leads().is_none() && !planted(Mutant::RefusesSearches);
         let is_reluctant = (self.stopping.draining.is_some()
             && !planted(Mutant::StopsWithoutTransfer))
             || !self.cluster.votes()
             || self.replica.wall_clock.is_wrong()
             || self.trails_in_indexes()
+            || (lacks_index && !planted(Mutant::LeadsWithoutIndex))
             || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());

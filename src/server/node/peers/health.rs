@@ -4,10 +4,13 @@
 //! report is healthy and reaches all others.
 
 use crate::{checkpoint::Activity, wire::Frame};
-use base::{members::Votes, time::Instant};
+use base::{members::Votes, protocol::Protocol, time::Instant};
 
-/// [`Health::checkpoint`] takes the upper half of the condition's byte.
+/// [`Health::checkpoint`] takes the upper half of the condition's byte, except the bit for [`Health::lacks_index`].
 const CHECKPOINT_SHIFT: u32 = 4;
+const LACKS_INDEX: u8 = 1 << 7;
+/// The first protocol with that bit.
+const HAS_INDEXES: Protocol = Protocol(22);
 
 /// A member's ability to store writes. The discriminants are part of the peer protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -30,6 +33,8 @@ pub(crate) enum Condition {
 pub(crate) struct Health {
     pub(crate) condition: Condition,
     pub(crate) checkpoint: Activity,
+    /// Whether one of the member's search indexes has failed, or is being built.
+    pub(crate) lacks_index: bool,
     /// The members to which the reporting member has no link.
     pub(crate) unreached: Votes,
 }
@@ -51,15 +56,22 @@ impl Health {
         };
         let all =
             [Healthy, CatchingUp, DiskStalled, DiskFull, Stopping, Damaged, Diverged, CannotCommit];
+        let (lacks_index, byte) = (byte & LACKS_INDEX != 0, byte & !LACKS_INDEX);
         let (condition, checkpoint) = (byte % (1 << CHECKPOINT_SHIFT), byte >> CHECKPOINT_SHIFT);
         let condition = all.into_iter().find(|known| *known as u8 == condition)?;
         let all = [Activity::Idle, Activity::Queued, Activity::Writing];
         let checkpoint = all.into_iter().find(|known| *known as u8 == checkpoint)?;
-        Some(Self { condition, checkpoint, unreached: Votes::of_bits(unreached) })
+        Some(Self { condition, checkpoint, lacks_index, unreached: Votes::of_bits(unreached) })
+    }
+
+    /// Leaves out what a member that speaks `protocol` can't decode.
+    pub(crate) fn within(self, protocol: Option<Protocol>) -> Self {
+        Self { lacks_index: self.lacks_index && protocol >= Some(HAS_INDEXES), ..self }
     }
 
     pub(crate) const fn frame(self) -> Frame<'static> {
         let condition = self.condition as u8 | (self.checkpoint as u8) << CHECKPOINT_SHIFT;
+        let condition = if self.lacks_index { condition | LACKS_INDEX } else { condition };
         Frame::Health { condition, unreached: self.unreached.bits() }
     }
 }
@@ -67,6 +79,10 @@ impl Health {
 impl HealthReports {
     pub(crate) fn is_healthy(&self) -> bool {
         self.received.is_some_and(|health| health.condition == Condition::Healthy)
+    }
+
+    pub(crate) fn has_indexes(&self) -> bool {
+        self.is_healthy() && self.received.is_some_and(|health| !health.lacks_index)
     }
 
     pub(crate) fn has_diverged(&self) -> bool {

@@ -239,6 +239,12 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
+    /// Whether one of them could lead, and has all search indexes.
+    #[cold]
+    pub(crate) fn have_indexes(&self) -> bool {
+        self.iter().any(|peer| peer.votes_in_reach() && peer.health.has_indexes())
+    }
+
     /// Records what a peer reports of its settings.
     pub(crate) fn on_settings(&mut self, from: NodeId, frame: Frame<'_>) {
         let Frame::Settings { says_redis, has_policy, evicts_strong, true_roles } = frame else {

@@ -173,7 +173,8 @@ impl Indexer<'_> {
         for at in (first..first + count).map(|at| at % count) {
             let was_spent = self.work.is_spent();
             if self.update(at, self.indexes.pace.rests()) == Progress::OutOfMemory {
-                self.indexes.fail_one(at, self.tables.memory());
+                let keys = self.tables.keys.counts(StrongDb::FIRST).keys;
+                self.indexes.fail_one(at, self.tables.memory(), keys);
             }
             if self.work.is_spent() && !was_spent {
                 next = at + 1;
@@ -317,6 +318,7 @@ pub(super) fn scan_page(
     let Some((slot, cursor)) = scan.next else { return };
     let rest = tables.keys.page(StrongDb::FIRST, slot, cursor, |header| {
         work.spend(KEY_STEPS + definition.prefixes().len());
+        scan.passed += 1;
         if header.kind() == Some(kind_of(definition)) && definition.covers(header.key()) {
             scan.found.push(header.key().into());
             work.spend(FOUND_STEPS + later_steps);

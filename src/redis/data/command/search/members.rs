@@ -76,7 +76,8 @@ fn scanned(tx: &Tx<'_>, definition: &Definition, is_sliced: bool) -> Checked<'st
     let (number, removal_steps) =
         index.map_or((0, 0), |index| (index.number, index.contents.removal_steps()));
     let next = tx.options.block_state.and_then(|state| decode(state, number)).unwrap_or_default();
-    let (mut scan, mut keys) = (Scan { next: Some(next), found: Vec::new() }, Vec::new());
+    let (mut scan, mut keys) =
+        (Scan { next: Some(next), found: Vec::new(), passed: 0 }, Vec::new());
     let mut work = Pace::slice(tx.options.index_slice);
     while let Some(next) = scan.next {
         if work.is_spent() && is_sliced {

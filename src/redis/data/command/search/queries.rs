@@ -134,6 +134,8 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
     if tx.db == StrongDb::FIRST && !waiting::catch_up(tx, called, args)? {
         return Ok(());
     }
+    // A follower that has forwarded a search may lack the index.
+    tx.outcome.is_unrepeatable |= tx.options.is_forwarded && called.name != "ft.info";
     let (at, query) = prepare(tx, called, args)?;
     if waiting::can_pause(tx) {
         let ticket = begin(tx, at, query, args, reply);

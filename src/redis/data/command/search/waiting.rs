@@ -4,6 +4,8 @@
 //! that, and runs again. It can't wait for an index that it has created or put behind itself, because the undo would
 //! remove the cause. It finishes that work at once, under its meter.
 //!
+//! A follower whose index has failed passes the request on to the leader, if another member has the index.
+//!
 //! Paused searches keep their index from being updated. A request that can't pause runs them to their ends.
 
 use super::indexing::{Preparation, prepare};
@@ -30,8 +32,10 @@ const FAILED: &str = "OOM the index does not fit into max-memory or max-process-
 /// Whether a request needs an index that is behind the keys of this node.
 pub(crate) fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool {
     // FT.INFO reports that an index is being built.
-    let waits =
-        if called.name == "ft.info" { LocalIndex::is_frozen } else { LocalIndex::is_behind };
+    let waits = |index: &LocalIndex| match called.name {
+        "ft.info" => index.is_frozen(),
+        _ => index.is_behind() && !tables.indexes.forwards(index),
+    };
     called.reads_index()
         && !planted(Mutant::SearchesPartialIndex)
         && tables.indexes.get(word(args, 1)).is_some_and(waits)
@@ -47,11 +51,20 @@ pub(super) fn search_slice(tx: &Tx<'_>) -> Slice {
     Slice { steps, clock: tx.options.clock, size_left }
 }
 
-/// Brings the index of a query up to date, if there is one. Returns false if the request has to wait.
+/// Brings the index of a query up to date, if there is one. Returns false if the request has to wait, or
+/// needs the leader.
 pub(super) fn catch_up(tx: &mut Tx<'_>, called: &Spec, args: Args<'_>) -> Checked<'static, bool> {
     let name = word(args, 1);
     tx.follow_definitions();
-    let index = tx.peek_tables().indexes.get(name);
+    let indexes = &tx.peek_tables().indexes;
+    let index = indexes.get(name);
+    if called.name != "ft.info" && index.is_some_and(|index| indexes.forwards(index)) {
+        if tx.options.leads() || tx.options.is_repeated {
+            return Err(Fixed(FAILED));
+        }
+        tx.stop();
+        return Ok(false);
+    }
     let state = index.map(|index| (index.number, index.is_behind()));
     match state.zip(tx.request.nesting.as_ref().map(|nesting| nesting.first_own_index)) {
         Some(((number, is_behind), first_own)) if number >= first_own || !is_behind => {

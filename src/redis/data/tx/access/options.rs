@@ -52,6 +52,8 @@ pub struct Options<'a> {
     pub index_slice: usize,
     /// Whether a follower has forwarded the requests of its client.
     pub is_forwarded: bool,
+    /// Whether a follower repeats reads that its leader has run, and so can't pass them on.
+    pub is_repeated: bool,
     /// Whether each edit of a collection is logged with its commands for Redis replicas (`propagation`).
     pub propagates: bool,
 }
@@ -83,6 +85,7 @@ impl Options<'_> {
             whole_size_max: usize::MAX,
             index_slice: usize::MAX,
             is_forwarded: false,
+            is_repeated: false,
             propagates: false,
         }
     }

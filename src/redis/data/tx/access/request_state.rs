@@ -43,6 +43,8 @@ pub(crate) struct RequestState<'a> {
     pub(crate) nesting: Option<Nesting>,
     /// The error for the request, if it does not fit into the headroom. It is then undone.
     pub(in crate::tx) lack_of_room: Option<&'static str>,
+    /// Whether the request has run a command that may add data although the memory is full.
+    pub(in crate::tx) uses_excess: bool,
     /// Bytes that the request has written without logging them: the padding and the copies of strings.
     pub(super) unlogged: usize,
     /// The large value that is the whole reply.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, ops::Deref, rc::Rc, sync::Arc};
 
+use super::failure::Failure;
 use crate::{cursor::PageCursor, strong::libraries::Library};
 use search::{Definition, Index};
 
@@ -19,6 +20,8 @@ pub struct LocalIndex {
     /// The spare bytes of the contents, or 0 if they are few.
     pub(super) spare: u64,
     pub state: IndexState,
+    /// Whether these contents replace those of a failed index.
+    pub(super) follows_failure: bool,
     /// The position of the next change to index, among the changed keys.
     pub position: u64,
     /// The key whose update has paused, and the time at which its document is read.
@@ -41,8 +44,8 @@ pub enum IndexState {
     Building(Scan),
     /// The last update could not take in all changed keys.
     CatchingUp,
-    /// The index has run out of memory with `room` bytes to use, and has no contents.
-    Failed { room: u64 },
+    /// The index has run out of memory, and has no contents.
+    Failed(Failure),
     /// Keys have changed, but paused searches still share the contents. The tables had `data` bytes at first.
     Frozen { data: u64 },
     /// The last update has taken in all changed keys.
@@ -55,12 +58,14 @@ pub struct Scan {
     pub next: Option<(u32, PageCursor)>,
     /// The keys that it has found, and that are not indexed yet.
     pub found: Vec<Arc<[u8]>>,
+    /// The number of keys that it has passed.
+    pub passed: u64,
 }
 
 impl LocalIndex {
     /// Returns an index that is about to be built. `position` is the end of the changed keys.
     pub(super) fn new(library: Arc<Library>, contents: Index, position: u64) -> Self {
-        let scan = Scan { next: Some((0, PageCursor::default())), found: Vec::new() };
+        let scan = Scan { next: Some((0, PageCursor::default())), found: Vec::new(), passed: 0 };
         Self {
             library,
             aliases: contents.definition().aliases.clone(),
@@ -69,6 +74,7 @@ impl LocalIndex {
             contents: Contents(Rc::new(contents)),
             spare: 0,
             state: IndexState::Building(scan),
+            follows_failure: false,
             position,
             unfinished: None,
             is_costly: false,
@@ -103,7 +109,28 @@ impl LocalIndex {
 
     #[must_use]
     pub const fn has_failed(&self) -> bool {
-        matches!(self.state, IndexState::Failed { .. })
+        matches!(self.state, IndexState::Failed(_))
+    }
+
+    /// Whether the index has failed, and has not been built since.
+    #[must_use]
+    pub const fn is_missing(&self) -> bool {
+        self.has_failed() || (self.follows_failure && self.is_building())
+    }
+
+    /// Describes the failure of this index, which has filled `room` bytes in a database of `keys` keys.
+    pub(super) fn failure(&self, room: u64, keys: u64) -> Failure {
+        // The document that did not fit counts too.
+        let indexed = self.contents.document_count() as u64 + 1;
+        let documents = match &self.state {
+            IndexState::Building(Scan { next: Some(_), found, passed }) => {
+                let found = indexed + found.len() as u64;
+                (found.saturating_mul(keys) / found.max(*passed)).max(indexed)
+            }
+            IndexState::Building(scan) => indexed + scan.found.len() as u64,
+            _ => indexed,
+        };
+        Failure { room, keys, documents, bytes_per_document: self.contents.memory() / indexed }
     }
 
     /// Returns the fraction of the work that is done, in tables with `slots` slots.
@@ -115,7 +142,7 @@ impl LocalIndex {
                 (f64::from(*slot) / f64::from(slots)).min(NEARLY)
             }
             IndexState::Building(_) | IndexState::CatchingUp | IndexState::Frozen { .. } => NEARLY,
-            IndexState::Failed { .. } => 0.0,
+            IndexState::Failed(_) => 0.0,
             IndexState::Ready => 1.0,
         }
     }

@@ -5,6 +5,7 @@
 //! knows the layouts of documents, then indexes the key again (`docs/internals/search.md`).
 
 mod changed;
+mod failure;
 mod local;
 mod pace;
 mod searches;
@@ -12,8 +13,12 @@ mod searches;
 use std::sync::Arc;
 
 use super::libraries::{Libraries, Library};
-use base::probe::{Mutant, planted};
+use base::{
+    probe::{Mutant, planted},
+    time::Instant,
+};
 pub use changed::ChangedKeys;
+use failure::{Backoff, Failure};
 use local::Contents;
 pub use local::{IndexState, LocalIndex, Scan};
 pub use pace::Pace;
@@ -26,8 +31,6 @@ const PREFIXES_COMPARED_MAX: usize = 64;
 const BACKLOG_EXCESS_MAX: usize = 65_536;
 /// An index is built anew for its spare bytes only if it has this many, and a quarter of its size.
 const SPARE_MIN: u64 = 256 << 10;
-/// A failed index is built again when the free memory has grown by a quarter, and by this many bytes.
-const RETRY_ROOM_MIN: u64 = 1 << 20;
 /// The data that are added while an index is frozen may take this part of the free memory. Their entries can be that
 /// many times as large.
 const FROZEN_GROWTH_PART: u64 = 16;
@@ -61,6 +64,8 @@ pub struct Indexes {
     pub pace: Pace,
     pub limits: IndexLimits,
     pub searches: Searches,
+    /// Whether the searches of a missing index go to the leader, because another member has it.
+    pub forwards_missing: bool,
     dropped: Vec<Contents>,
     /// Each key that an index covers has one of these.
     prefixes: Vec<Box<[u8]>>,
@@ -78,8 +83,10 @@ pub struct Indexes {
     memory: u64,
     /// The last `memory` that was within the limit.
     fitted: u64,
-    /// The free memory with which a failed index is built again, if there is one.
-    wanted_room: Option<u64>,
+    /// Whether some index is being built, and whether one [is missing](LocalIndex::is_missing).
+    has_building: bool,
+    has_missing: bool,
+    backoff: Backoff,
     /// The spare bytes of the indexes that have many.
     spare: u64,
 }
@@ -100,9 +107,28 @@ impl Indexes {
 
     /// Iterates over the names and aliases of the indexes for which searches wait.
     pub fn unfinished_names(&self) -> impl Iterator<Item = &[u8]> {
-        self.all.iter().filter(|index| index.is_behind()).flat_map(|index| {
-            index.aliases.iter().map(|alias| &alias[..]).chain([index.definition().name()])
-        })
+        self.all.iter().filter(|index| index.is_behind() && !self.forwards(index)).flat_map(
+            |index| index.aliases.iter().map(|alias| &alias[..]).chain([index.definition().name()]),
+        )
+    }
+
+    /// Whether the searches of an index are left to the leader.
+    #[must_use]
+    pub const fn forwards(&self, index: &LocalIndex) -> bool {
+        self.forwards_missing && index.is_missing()
+    }
+
+    /// Whether some index has failed, and has not been built since.
+    #[inline]
+    #[must_use]
+    pub const fn has_missing(&self) -> bool {
+        self.has_missing
+    }
+
+    /// Whether no index has failed or is being built.
+    #[must_use]
+    pub const fn are_built(&self) -> bool {
+        !self.has_missing && !self.has_building
     }
 
     /// Whether an index may be behind its definition or the keys, or has yet to be freed.
@@ -214,44 +240,51 @@ impl Indexes {
     }
 
     /// Makes one index fail, because the one at `at` has run out of memory. That is the largest of those that are being
-    /// built, or else of those that are growing, so a new index never displaces one that is in use.
-    pub fn fail_one(&mut self, at: usize, data: u64) {
+    /// built, or else of those that are growing, so a new index never displaces one that is in use. Database 0
+    /// has `keys` keys.
+    pub fn fail_one(&mut self, at: usize, data: u64, keys: u64) {
         let growing =
             self.all.iter().enumerate().filter(|(it, index)| *it == at || index.is_behind());
         let rank = |index: &LocalIndex| (index.is_building(), index.contents.memory());
         let victim = growing.max_by_key(|(_, index)| rank(index)).map_or(at, |(victim, _)| victim);
+        let others = data + self.memory - self.all[victim].contents.memory();
+        let failure = self.all[victim].failure(self.limits.memory_max.saturating_sub(others), keys);
         self.replace(victim, Index::failed(self.all[victim].definition().clone()));
-        let room = self.limits.memory_max.saturating_sub(data + self.memory);
-        self.all[victim].state = IndexState::Failed { room };
+        self.all[victim].state = IndexState::Failed(failure);
         self.on_ending();
     }
 
-    /// Sets the limits. Builds a failed index again if there is more room than it had, and gives up spare bytes if
-    /// there is too little.
+    /// Whether [`Indexes::maybe_rebuild`] may have something to do.
     #[inline]
-    pub(super) fn set_limits(&mut self, limits: IndexLimits, data: u64) {
-        self.limits = limits;
-        if self.wanted_room.is_some() || self.spare > 0 {
-            self.maybe_rebuild(limits.memory_max.saturating_sub(data + self.memory));
-        }
+    pub(super) const fn may_rebuild(&self) -> bool {
+        self.has_missing || self.spare > 0
     }
 
+    /// Gives up spare bytes if there is too little room, and builds a failed index again if it may fit. Database 0 has
+    /// `keys` keys.
     #[cold]
-    fn maybe_rebuild(&mut self, free: u64) {
-        let fits = |size| size <= free && !planted(Mutant::FailedIndexStays);
-        // One index is built at a time, or several that fit only alone would fail each other again and again.
+    pub(super) fn maybe_rebuild(&mut self, now: Instant, data: u64, keys: u64) {
+        let free = self.limits.memory_max.saturating_sub(data + self.memory);
+        let failed = |is_due: &dyn Fn(Failure) -> bool| {
+            self.all.iter().position(|it| matches!(it.state, IndexState::Failed(of) if is_due(of)))
+        };
         let at = if self.spare > free && free > 0 {
             self.all.iter().position(|index| index.spare > 0)
-        } else if self.wanted_room.is_some_and(fits)
-            && !self.all.iter().any(LocalIndex::is_building)
-        {
-            self.all.iter().position(|index| wanted_room_of(index).is_some_and(fits))
-        } else {
+        } else if self.has_building || planted(Mutant::FailedIndexStays) {
+            // One index is built at a time, or several that fit only alone would fail each other again and again.
             None
+        } else if let Some(at) = failed(&|failure| failure.has_ample_room(free)) {
+            Some(at)
+        } else {
+            let at = failed(&|failure| self.backoff.is_over(now) && failure.may_fit(free, keys));
+            at.inspect(|_| self.backoff.on_attempt())
         };
         if let Some(at) = at {
             self.rebuild(at);
-            (self.wanted_room, self.spare) = (None, 0);
+            (self.has_building, self.spare) = (true, 0);
+        }
+        if self.has_building {
+            self.backoff.on_building(now);
         }
     }
 
@@ -264,6 +297,7 @@ impl Indexes {
         let index = &mut self.all[at];
         let mut new = LocalIndex::new(Arc::clone(&index.library), contents, self.changed.end());
         (new.number, new.aliases) = (index.number, std::mem::take(&mut index.aliases));
+        new.follows_failure = index.is_missing();
         let old = std::mem::replace(index, new);
         self.memory -= old.contents.memory();
         self.fitted = self.fitted.min(self.memory);
@@ -365,7 +399,11 @@ impl Indexes {
         if data + self.memory <= self.limits.memory_max {
             self.fitted = self.memory;
         }
-        self.wanted_room = self.all.iter().filter_map(wanted_room_of).min();
+        self.has_building = self.all.iter().any(LocalIndex::is_building);
+        self.has_missing = self.all.iter().any(LocalIndex::is_missing);
+        if !self.has_missing {
+            self.backoff = Backoff::default();
+        }
         self.spare = self.all.iter().map(|index| index.spare).sum();
         let is_behind = oldest < self.changed.end() || self.all.iter().any(LocalIndex::is_behind);
         if !is_behind {
@@ -385,14 +423,5 @@ impl Indexes {
 
     fn count_memory(&mut self) {
         self.memory = self.changed.memory() + self.all.iter().map(LocalIndex::memory).sum::<u64>();
-    }
-}
-
-/// Returns the free memory with which a failed index is worth another try.
-const fn wanted_room_of(index: &LocalIndex) -> Option<u64> {
-    if let IndexState::Failed { room } = index.state {
-        Some(room.saturating_add(room / 4 + RETRY_ROOM_MIN))
-    } else {
-        None
     }
 }

@@ -13,7 +13,7 @@ use super::{
     old_values::OldValues,
 };
 use crate::{key::Key, sequence::Tree};
-use base::record::Version;
+use base::{record::Version, time::Instant};
 use search::Cursors;
 
 mod apply;
@@ -79,10 +79,14 @@ impl Tables {
         outcome
     }
 
-    /// Sets how far the search indexes may let [`Tables::memory`] grow.
+    /// Sets how far the search indexes may let [`Tables::memory`] grow, and builds a failed one again if it may fit.
     #[inline]
-    pub fn limit_indexes(&mut self, limits: IndexLimits) {
-        self.indexes.set_limits(limits, self.memory() - self.indexes.memory());
+    pub fn limit_indexes(&mut self, now: Instant, limits: IndexLimits) {
+        self.indexes.limits = limits;
+        if self.indexes.may_rebuild() {
+            let keys = self.keys.counts(StrongDb::FIRST).keys;
+            self.indexes.maybe_rebuild(now, self.memory() - self.indexes.memory(), keys);
+        }
     }
 
     /// Returns the version of the last change that can have affected a key. `current` is the version of the key's
