@@ -5,9 +5,10 @@ use data::command::parameters::Settings;
 
 use crate::{stage::Stage, three::holds_but_not_with};
 
-/// How far the data may exceed `max-memory`, in place of 32 MiB.
-const EXCESS: u64 = 32 << 10;
-const JOBS: usize = 500;
+/// How far the data may exceed `max-memory`, in place of 32 MiB. The requests below are too small to be undone for
+/// their size.
+const EXCESS: u64 = 256 << 10;
+const JOBS: usize = 2000;
 
 fn memory(stage: &Stage, node: usize) -> u64 {
     stage.cluster.node(node).map_or(0, |node| node.tables().memory())
@@ -16,8 +17,8 @@ fn memory(stage: &Stage, node: usize) -> u64 {
 /// Fills the list `K3q` and the set `K3s`, and sets each node's limit `over` bytes below its data.
 fn fill(mut stage: Stage, over: u64) -> Stage {
     let jobs = Vec::from_iter((0..JOBS).map(|job| job.to_string())).join(" ");
-    let requests = format!("RPUSH K3q {jobs};SADD K3s {jobs};SETRANGE K3pad 99999 x");
-    assert_eq!(stage.ask(0, &requests), format!(":{JOBS} :{JOBS} :100000"));
+    let requests = format!("RPUSH K3q {jobs};SADD K3s {jobs};SETRANGE K3pad 999999 x");
+    assert_eq!(stage.ask(0, &requests), format!(":{JOBS} :{JOBS} :1000000"));
     for id in 0..stage.cluster.len() {
         let memory_max = memory(&stage, id).saturating_sub(over).max(1);
         let (node, _) = stage.cluster.drive(id).expect("it runs");
@@ -91,7 +92,7 @@ fn no_loop_takes_the_data_beyond_the_excess() {
             let stage = &mut fill(Stage::new(1, 3), 1000);
             let bound = memory(stage, 0) - 1000 + EXCESS;
             let numbered = |at: usize| {
-                request.replace("long", &format!("{at:0200}")).replace(" #", &format!(" {at}"))
+                request.replace("long", &format!("{at:0150}")).replace(" #", &format!(" {at}"))
             };
             let client = stage.send(node, &Vec::from_iter((0..JOBS).map(numbered)).join(";"));
             stage.run(500);

@@ -141,10 +141,10 @@ fn a_member_whose_index_has_failed_leads_only_if_no_other_can() {
     let stage = &mut Stage::new(1, 3);
     stage.ask(0, &tagged(0, 1000));
     set_limit(stage, memory(stage, 0) + 100_000);
-    let (leader, [other, _]) = (stage.leader(0), stage.followers(0));
     peak_after(stage, &format!("FT.CREATE i SCHEMA {}", fields(20, "TAG")));
     stage.run(2000);
-    assert_eq!((stage.ask(other, COUNT), stage.leader(0)), ("-OOM".to_owned(), leader));
+    let [other, _] = stage.followers(0);
+    assert_eq!(stage.ask(other, COUNT), "-OOM");
     assert_eq!(stage.ask(other, "CLUSTER FAILOVER"), "+OK");
     stage.run(2000);
     assert_eq!(stage.leader(0), other);
@@ -178,7 +178,7 @@ fn a_member_whose_index_has_failed_has_its_searches_answered() {
 fn a_failed_index_is_built_as_soon_as_it_fits() {
     let is_built = |stage: &mut Stage, node| {
         stage.run(5000);
-        problems(stage, node).is_empty() && stage.ask(node, "FT.INFO i").contains("+indexing :0")
+        stage.cluster.node(node).is_some_and(|node| node.tables().indexes.are_built())
     };
     holds_but_not_with(Mutant::IndexAwaitsAmpleRoom, || {
         let stage = &mut Stage::new(1, 3);

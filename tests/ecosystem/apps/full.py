@@ -26,6 +26,7 @@ from support.skip import installed
 
 TITLE = "draining a full memory"
 LIMIT = 512 * 1024
+OOM = "used memory > 'maxmemory'"
 
 
 @dataclass
@@ -63,7 +64,7 @@ def produce(library: Library, place: Path, port: int) -> set[str]:
     done = subprocess.run(
         library.producer, cwd=place, env=environment, capture_output=True, text=True, timeout=STEP_SECONDS
     )
-    if "used memory > 'maxmemory'" not in done.stderr:
+    if OOM not in done.stderr:
         raise Failed(f"the producer did not get OOM:\n{done.stderr[-1000:]}")
     return set(re.findall(r"^added (\d+)$", done.stdout, re.MULTILINE))
 
@@ -91,6 +92,9 @@ def drain(library: Library, place: Path, ports: list[int]) -> str:
             wait("the jobs", lambda: not left())
         except Failed:
             raise Failed(f"{len(left())} of {len(added)} jobs are left") from None
+    # Sidekiq's heartbeat is refused, which does not stop its jobs.
+    if OOM in log.read_text(errors="replace") and library.name != "Sidekiq":
+        raise Failed("the worker got OOM")
     return f"ran all {len(added)} jobs"
 
 
