@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use base::{limits::Limits, probe::Mutant};
 use data::command::parameters::Settings;
+use node::Measured;
 use serde_json::Value;
 
 use crate::{stage::Stage, three::holds_but_not_with};
@@ -145,7 +146,7 @@ fn a_member_whose_index_has_failed_leads_only_if_no_other_can() {
     stage.run(2000);
     let [other, _] = stage.followers(0);
     assert_eq!(stage.ask(other, COUNT), "-OOM");
-    assert_eq!(stage.ask(other, "CLUSTER FAILOVER"), "+OK");
+    assert_eq!(stage.ask(other, &format!("FAILOVER TO localhost {}", 9000 + other)), "+OK");
     stage.run(2000);
     assert_eq!(stage.leader(0), other);
 }
@@ -196,6 +197,25 @@ fn a_failed_index_is_built_as_soon_as_it_fits() {
         stage.ask(0, &Vec::from_iter((10..100).map(|number| format!("DEL d{number}"))).join(";"));
         is_built(stage, node)
     });
+}
+
+#[test]
+fn a_member_with_room_builds_an_index_that_the_others_hold_beyond_their_limit() {
+    let stage = &mut Stage::new(1, 3);
+    let node = fail_at_leader(stage);
+    let needed = memory(stage, stage.leader(0));
+    for id in 0..3 {
+        // The data get 7/12 of so small a process.
+        let allowed_bytes = Some(if id == node { 4 * needed } else { needed * 12 / 7 * 93 / 100 });
+        let (member, now) = stage.cluster.drive(id).expect("it runs");
+        member.handle_measured(now, Measured { allowed_bytes, ..Measured::default() });
+        stage.cluster.wake(id);
+    }
+    stage.run(2000);
+    set_limit_at(stage, node, 0);
+    stage.run(5000);
+    assert_eq!(stage.ask(node, &format!("SET a b;{COUNT}")), "-OOM :100");
+    assert!(!problems(stage, node).contains(&"index_failed".to_owned()));
 }
 
 #[test]

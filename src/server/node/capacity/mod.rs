@@ -301,6 +301,18 @@ pub(crate) fn index_limits(databases: Databases<'_>, settings: &Settings) -> Ind
     }
 }
 
+/// Like [`index_limits`], while this node lacks an index that another member has. The cluster holds that index already,
+/// perhaps beyond the limit that the other processes have come to set. So only this node's own process limits it.
+#[cold]
+pub(crate) fn missing_index_limits(
+    databases: Databases<'_>,
+    settings: &Settings,
+    budget: &Budget,
+) -> IndexLimits {
+    let own = if budget.limit() == 0 { 0 } else { budget.report().data_max() };
+    index_limits(databases, &Settings { process_data_max: own, ..*settings })
+}
+
 /// Returns the bytes by which eviction may fall behind the writes.
 fn eviction_lag_max(settings: &Settings) -> u64 {
     settings.memory_excess.max(settings.data_limit() / 8).min(settings.data_excess_max())

@@ -7,7 +7,7 @@ use crate::{
     Node,
     accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
     admin::{info::Process, script_info::ScriptInfo},
-    capacity::{Cache, Candidate, counted, disk::Fullness, index_limits},
+    capacity::{Cache, Candidate, counted, disk::Fullness, index_limits, missing_index_limits},
     client::{self, Clients, Input, strong::Continuation},
     peers::Service,
     refusal::Refusal,
@@ -438,7 +438,12 @@ impl Node {
         if self.strong.feeds.standbys.are_served(self.strong.log()) {
             self.strong.feeds.standbys.limits = standby_limits(self.settings());
         }
-        self.tables.limit_indexes(now.mono, index_limits(self.databases(), self.settings()));
+        let limits = if self.tables.indexes.has_missing() && self.peers.have_indexes() {
+            missing_index_limits(self.databases(), self.settings(), &self.capacity.budget)
+        } else {
+            index_limits(self.databases(), self.settings())
+        };
+        self.tables.limit_indexes(now.mono, limits);
         self.run_strong(now);
         if self.clients.replicas.is_on() {
             self.run_replicas(now);
