@@ -3,6 +3,7 @@
 use super::{
     access::{Before, Caller, Lookups, Mode, Nesting, RequestState, Stop, Tx},
     follow, follow_checks, functions,
+    headroom::{Demand, EXCESS_IS_USED},
     judge::Judge,
     metering,
     replies::Replies,
@@ -364,7 +365,7 @@ impl Requests {
         } else {
             let demand = tx.demand(changes, reply_size);
             let fits =
-                tx.has_room(demand) && (!tx.request.uses_excess || tx.has_excess_for(demand));
+                tx.has_room(demand) && (!tx.request.uses_excess || is_within_excess(tx, demand));
             if fits && HAS_ENDED {
                 tx.take_room(demand);
             }
@@ -490,6 +491,16 @@ impl Requests {
         }
         Ok(())
     }
+}
+
+/// Like [`Tx::has_room`], for a request that may have added data although the memory is full.
+#[cold]
+fn is_within_excess(tx: &mut Tx<'_>, demand: Option<Demand>) -> bool {
+    let (Some(demand), Some(headroom)) = (demand, &tx.options.headroom) else { return true };
+    if !headroom.has_excess_for(demand.growth) {
+        tx.request.lack_of_room = Some(EXCESS_IS_USED);
+    }
+    tx.request.lack_of_room.is_none()
 }
 
 /// Handles a command inside a transaction that concerns the connection or the node. Writes `QUEUED`, which the client's

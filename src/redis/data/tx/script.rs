@@ -74,7 +74,9 @@ pub(super) fn run(
     };
     let (context, (keys, arguments)) = (&requests.context, eval.operands());
     let (style, read_only) = (context.style, eval.read_only);
-    let shortage = context.shortage.as_deref().or(tx.options.shortage);
+    // A full disk counts before a full memory, which lets some writes through.
+    let of_disk = tx.options.shortage.filter(|error| !draining::is_of_memory(error));
+    let shortage = of_disk.or(context.shortage.as_deref()).or(tx.options.shortage);
     let call = Call { code, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
     let review = context.credentials.review(|stamp| tx.peek_tables().metadata.users_after(stamp));

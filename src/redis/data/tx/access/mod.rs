@@ -12,7 +12,7 @@
 //!
 //! The other submodules have the methods that read and change the data.
 
-use super::headroom::{Demand, EXCESS_IS_USED};
+use super::headroom::Demand;
 use crate::{
     command::usage::{Estimate, Measure},
     messages::Events,
@@ -299,16 +299,6 @@ impl Tx<'_> {
         let (Some(demand), Some(headroom)) = (demand, &self.options.headroom) else { return true };
         if let Some(error) = headroom.refusal(demand) {
             self.request.lack_of_room = Some(error);
-        }
-        self.request.lack_of_room.is_none()
-    }
-
-    /// Like `has_room`, for a request that has added data although the memory is full.
-    #[cold]
-    pub(super) fn has_excess_for(&mut self, demand: Option<Demand>) -> bool {
-        let (Some(demand), Some(headroom)) = (demand, &self.options.headroom) else { return true };
-        if !headroom.has_excess_for(demand.growth) {
-            self.request.lack_of_room = Some(EXCESS_IS_USED);
         }
         self.request.lack_of_room.is_none()
     }
