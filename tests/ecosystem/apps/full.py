@@ -1,6 +1,6 @@
 """Fills the memory of three nodes with the jobs of BullMQ, Celery, RQ and Sidekiq, one library after the other.
 
-A producer adds jobs until it gets OOM. The limit is then halved, so that the memory stays full for a long time, and only
+A producer adds jobs until it gets OOM. The limit is then halved, so that the memory stays full for long, and only
 then does a worker start, at another node. A second producer must get OOM at once, and the worker must run every job.
 
     python3 tests/ecosystem/apps/full.py QUORATE
