@@ -7,7 +7,7 @@ use std::hash::{Hash, Hasher};
 
 use base::{proto::Args, shards::ShardState, slot::Slot, time::Instant};
 use data::{
-    command::{Spec, eviction::Order, parameters::Settings},
+    command::{Spec, draining, eviction::Order, parameters::Settings},
     store::{Databases, RECORD_COST, strong::IndexLimits},
     tx::{EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom},
 };
@@ -98,7 +98,10 @@ impl Capacity {
         of_size: Option<&'static str>,
     ) -> Result<(), &'static str> {
         let shortage = self.shortage_in(db, databases, settings);
-        if let Some(error) = shortage.or(of_size)
+        let is_waived = |error| {
+            db == Db::STRONG && called.is("denyoom") && !draining::is_refused(error, called, args)
+        };
+        if let Some(error) = shortage.filter(|error| !is_waived(error)).or(of_size)
             && (called.is("denyoom")
                 || self.disk.is_stalled() && (called.may_write || called.runs_script()))
             && !is_for_other_shards(databases, db, called, args)
@@ -329,6 +332,18 @@ pub(crate) fn index_limits(databases: Databases<'_>, settings: &Settings) -> Ind
         },
         memory_max: above(lag_max),
     }
+}
+
+/// Like [`index_limits`], while this node lacks an index that another member has. The cluster holds that index already,
+/// perhaps beyond the limit that the other processes have come to set. So only this node's own process limits it.
+#[cold]
+pub(crate) fn missing_index_limits(
+    databases: Databases<'_>,
+    settings: &Settings,
+    budget: &Budget,
+) -> IndexLimits {
+    let own = if budget.limit() == 0 { 0 } else { budget.report().data_max() };
+    index_limits(databases, &Settings { process_data_max: own, ..*settings })
 }
 
 /// Returns the bytes by which eviction may fall behind the writes.

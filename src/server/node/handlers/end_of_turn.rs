@@ -7,7 +7,7 @@ use crate::{
     Node,
     accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
     admin::{info::Process, script_info::ScriptInfo},
-    capacity::{Cache, Candidate, counted, disk::Fullness, index_limits},
+    capacity::{Cache, Candidate, counted, disk::Fullness, index_limits, missing_index_limits},
     client::{self, Clients, Input, strong::Continuation},
     peers::Service,
     refusal::Refusal,
@@ -443,7 +443,12 @@ impl Node {
         if self.strong.feeds.standbys.are_served(self.strong.log()) {
             self.strong.feeds.standbys.limits = standby_limits(self.settings());
         }
-        self.tables.limit_indexes(index_limits(self.databases(), self.settings()));
+        let limits = if self.tables.indexes.has_missing() && self.peers.have_indexes() {
+            missing_index_limits(self.databases(), self.settings(), &self.capacity.budget)
+        } else {
+            index_limits(self.databases(), self.settings())
+        };
+        self.tables.limit_indexes(now.mono, limits);
         self.run_strong(now);
         if self.clients.replicas.is_on() {
             self.run_replicas(now);
@@ -533,11 +538,15 @@ impl Node {
         now: Now,
         work: impl FnOnce(&mut Engine, &mut Turn<'_>) -> T,
     ) -> T {
+        let lacks_index = self.tables.indexes.has_missing() && self.peers.have_indexes();
+        self.tables.indexes.forwards_missing =
+            lacks_index && self.raft().leads().is_none() && !planted(Mutant::RefusesSearches);
         let is_reluctant = (self.stopping.draining.is_some()
             && !planted(Mutant::StopsWithoutTransfer))
             || !self.cluster.votes()
             || self.replica.wall_clock.is_wrong()
             || self.trails_in_indexes()
+            || (lacks_index && !planted(Mutant::LeadsWithoutIndex))
             || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full
             || self.capacity.budget.members.is_too_small()

@@ -165,7 +165,7 @@ impl<'a> Tx<'a> {
 
     /// Stops the running request, which can't be executed in this mode.
     #[inline(always)]
-    pub(super) fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         self.request.stop_in(self.options.mode);
     }
 
