@@ -22,6 +22,7 @@ mod failover;
 mod follower_leases;
 mod following;
 mod full_log;
+mod full_node;
 mod full_shards;
 mod health;
 mod hot_keys;

@@ -8,11 +8,11 @@ use node::Measured;
 
 use crate::stage::Stage;
 
-const LIMIT: u64 = 4_000_000;
+pub(crate) const LIMIT: u64 = 4_000_000;
 /// The limit without the quarter that is assumed for the program itself.
-const HELD_MAX: u64 = LIMIT / 4 * 3;
+pub(crate) const HELD_MAX: u64 = LIMIT / 4 * 3;
 
-fn with_limits(limits: &[u64]) -> Stage {
+pub(crate) fn with_limits(limits: &[u64]) -> Stage {
     let mut stage = Stage::new(1, limits.len());
     for (id, limit) in limits.iter().enumerate() {
         let (node, now) = stage.cluster.drive(id).expect("the node is up");
@@ -23,19 +23,19 @@ fn with_limits(limits: &[u64]) -> Stage {
     stage
 }
 
-fn set(key: impl std::fmt::Display, size: usize) -> Vec<u8> {
+pub(crate) fn set(key: impl std::fmt::Display, size: usize) -> Vec<u8> {
     let (key, value) = (key.to_string(), "v".repeat(size));
     format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${size}\r\n{value}\r\n", key.len()).into_bytes()
 }
 
-fn send(stage: &mut Stage, node: usize, bytes: &[u8]) -> usize {
+pub(crate) fn send(stage: &mut Stage, node: usize, bytes: &[u8]) -> usize {
     let client = stage.cluster.connect(node);
     stage.cluster.send(client, bytes);
     client
 }
 
 /// Runs for `ms`, and returns the most that one of these nodes has held.
-fn peak(stage: &mut Stage, nodes: &[usize], ms: u64) -> u64 {
+pub(crate) fn peak(stage: &mut Stage, nodes: &[usize], ms: u64) -> u64 {
     let most = Cell::new(0);
     stage.run_until(ms, |stage| {
         let nodes = nodes.iter().filter_map(|id| stage.cluster.node(*id));
@@ -45,12 +45,12 @@ fn peak(stage: &mut Stage, nodes: &[usize], ms: u64) -> u64 {
     most.get()
 }
 
-fn received(stage: &mut Stage, client: usize) -> String {
+pub(crate) fn received(stage: &mut Stage, client: usize) -> String {
     String::from_utf8(stage.cluster.take_received(client)).expect("the replies are text")
 }
 
 /// Writes 20 kB to each of `count` keys, and returns how many writes were acknowledged.
-fn fill(stage: &mut Stage, node: usize, count: usize) -> usize {
+pub(crate) fn fill(stage: &mut Stage, node: usize, count: usize) -> usize {
     let client = send(stage, node, &Vec::from_iter((0..count).flat_map(|key| set(key, 20_000))));
     stage.run(500);
     received(stage, client).matches("+OK").count()

@@ -78,8 +78,13 @@ pub fn first_argument(buf: &[u8]) -> Option<&[u8]> {
 /// limit on the whole request applies to it.
 #[cold]
 fn is_restore(buf: &[u8]) -> bool {
-    let name = header(buf, 0, b'*').and_then(|(_, pos)| argument(buf, pos));
-    name.is_some_and(|name| name.of(buf).eq_ignore_ascii_case(b"restore"))
+    command_name(buf).is_some_and(|name| name.eq_ignore_ascii_case(b"restore"))
+}
+
+/// Returns the first word of the array at the start of `buf`, if it has arrived.
+#[must_use]
+pub fn command_name(buf: &[u8]) -> Option<&[u8]> {
+    Some(argument(buf, header(buf, 0, b'*')?.1)?.of(buf))
 }
 
 /// Returns the span of the bulk string at `pos`, if it is complete and valid.

@@ -19,7 +19,7 @@ use crate::{
         strong::{Change, Collection, Library, NoteKind, StrongDb},
     },
 };
-use base::record::Record;
+use base::{meter::Meter, record::Record};
 use search::Definition;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
@@ -279,7 +279,8 @@ fn put(record: &Record<'_>, commands: &mut Commands<'_>) -> Option<()> {
     if !collection.elements.is_empty() {
         collection.elements.iter().for_each(|element| edit.push(&[element]));
         let before = Collection { elements: Sequence::default(), ..collection };
-        Edited { key, before, steps: edit.steps(), expiry: [None, expires_at_ms] }.write(commands);
+        Edited { key, before, steps: edit.steps(), expiry: [None, expires_at_ms] }
+            .write(commands, &Meter::unlimited());
     }
     Some(())
 }

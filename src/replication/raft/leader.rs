@@ -442,7 +442,7 @@ impl Leader {
                 is_owing = true;
                 continue;
             }
-            let mut window = local.config.window;
+            let mut window = local.send_window;
             if is_for_all {
                 peer.is_awaited.0 = false;
                 window = peer.window_at_heartbeat(&local.log, window);

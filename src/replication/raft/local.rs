@@ -47,6 +47,8 @@ pub(crate) struct Local {
     pub(crate) me: NodeId,
     pub(crate) incarnation: u64,
     pub(crate) config: Config,
+    /// See [`crate::Raft::set_memory`].
+    pub(crate) send_window: u64,
     pub(crate) promise: Promise,
     pub(crate) log: Log,
     pub(crate) fitness: Fitness,
@@ -81,6 +83,7 @@ impl Local {
         Self {
             me,
             incarnation: 0,
+            send_window: config.window,
             config,
             promise: Promise::default(),
             log: Log::new(Snapshot {

@@ -528,8 +528,10 @@ impl Raft {
         self.local.poll_message()
     }
 
-    /// Changes [`Config::kept`] and [`Config::kept_for_snapshot`].
-    pub const fn set_kept(&mut self, kept: u64, kept_for_snapshot: u64) {
+    /// Changes [`Config::kept`] and [`Config::kept_for_snapshot`], and sends followers only `window` bytes ahead.
+    /// [`Config::window`] still decides which followers have caught up.
+    pub const fn set_memory(&mut self, kept: u64, kept_for_snapshot: u64, window: u64) {
+        self.local.send_window = window;
         (self.local.config.kept, self.local.config.kept_for_snapshot) = (kept, kept_for_snapshot);
     }
 

@@ -11,6 +11,10 @@ pub struct Allowance {
     pub kept_for_snapshot: u64,
     /// The forwarded requests of which a leader has received only a part, and those that wait to be run.
     pub received: u64,
+    /// The entries on their way to one follower.
+    pub window: u64,
+    /// What a read may allocate, while unread replies take much of the memory. A read that needs more waits.
+    pub read_work_max: Option<usize>,
     /// Whether no key may change, because snapshots hold too many old values.
     pub holds_writes: bool,
     /// Whether no request starts, because too many replies wait for a majority or for a link.
@@ -24,6 +28,8 @@ impl Default for Allowance {
             kept: u64::MAX,
             kept_for_snapshot: u64::MAX,
             received: u64::MAX,
+            window: u64::MAX,
+            read_work_max: None,
             holds_writes: false,
             holds_attempts: false,
         }

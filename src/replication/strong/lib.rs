@@ -72,6 +72,7 @@ pub use crate::{
         spread::Replication,
         submission::{After, Submission, Ticket},
     },
+    client::{postponed::has_postponed_reads, sessions::busy_clients},
     count::Count,
     digests::Digests,
     engine::{messages::Notification, state::Engine},

@@ -525,10 +525,13 @@ impl Node {
         count > self.setup.limits.requests_max || size > self.setup.requests_size_max()
     }
 
-    /// Whether client requests must wait. While the disk accepts no writes, a full log does not block clients: their
-    /// writes are refused instead.
+    /// Whether clients must wait, unless they [pass](crate::capacity::backpressure::passes). While the disk accepts no
+    /// writes, a full log does not block clients: their writes are refused instead.
     pub(crate) fn holds_clients(&self) -> bool {
-        self.is_loaded() || (self.is_log_backed_up() && !self.capacity.disk.is_stalled())
+        self.is_loaded()
+            || self.capacity.backpressure.is_paused()
+            || self.setup.shares.holds_large_writes
+            || (self.is_log_backed_up() && !self.capacity.disk.is_stalled())
     }
 
     /// Whether so much data is waiting for the disk that nothing more may be written.

@@ -12,6 +12,10 @@ use base::{
 };
 use net::Target;
 
+/// Maximum number of batches that one turn logs. After a batch that is durable at once, eviction and expiry run their
+/// next slice, and so would keep the clients waiting until all their work is done.
+const APPENDS_PER_TURN: usize = 4;
+
 /// A driver's sockets.
 ///
 /// The driver gives each new link a [`LinkId`] and calls [`Node::handle_open`]. It does not reuse the id of a
@@ -141,6 +145,7 @@ where
     if let Some(commands) = node.gc.poll_unmerged() {
         storage.save_unmerged(&commands);
     }
+    let mut appends = 0;
     while storage.is_idle()
         && let Some(append) = node.poll_append()
     {
@@ -148,6 +153,11 @@ where
         if storage.append(append) == Appended::Durable {
             node.handle_durable(now, batch);
             node.end_inputs(now);
+        }
+        appends += 1;
+        if appends == APPENDS_PER_TURN {
+            node.strong.request_turn();
+            break;
         }
     }
     if let Some(part) = node.poll_checkpoint(storage.has_checkpoint_room()) {

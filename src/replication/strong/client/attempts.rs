@@ -2,6 +2,7 @@
 //! L14). Only the router of a cluster with shards decides that too, for the attempts that it has been handed.
 
 use super::{
+    postponed::ReadLimit,
     reads::{continue_listing, read_at_follower},
     session::{Attempt, Class, Outcome, Session},
     sessions::Sessions,
@@ -133,6 +134,15 @@ fn advance(
         }
         Attempt::Asked(_) if is_export(session) => session.on_confirmed(),
         Attempt::Asked(_) | Attempt::Listing(..) if budget.is_spent(lua) => return true,
+        Attempt::Asked(_) if log.allowance.read_work_max.is_some() => {
+            let limit = ReadLimit::of(session, turn.now.mono, log);
+            if matches!(limit, ReadLimit::Wait) {
+                session.restart();
+            }
+            limit.apply(turn, |turn| _ = read_at_follower(session, turn, None, lua, &log.limits));
+            budget.add(&session.replies, 0);
+            limit.maybe_postpone(session, turn.now.mono);
+        }
         Attempt::Asked(_) => {
             reached(Hook::FollowerRead);
             read_at_follower(session, turn, None, lua, &log.limits);

@@ -10,6 +10,7 @@
 //! | `forwarding` | attempts that go to the leader, or to the router of a cluster with shards |
 //! | `attempts` | when an attempt has succeeded, is retried, or fails |
 //! | `reads`, `export` | attempts that read this node's tables; those for a backup |
+//! | `postponed` | reads that wait for the memory of their replies |
 //! | `leased` | the unapplied changes that a follower's reads under a lease must avoid |
 //! | `spread` | how many members hold a write that another shard has acknowledged |
 
@@ -19,6 +20,7 @@ pub(crate) mod follower;
 pub(crate) mod forwarding;
 pub(crate) mod leased;
 pub(crate) mod plan;
+pub(crate) mod postponed;
 pub(crate) mod reads;
 pub(crate) mod session;
 pub(crate) mod sessions;

@@ -73,6 +73,7 @@ pub struct Batch {
     pub(crate) blocks: bool,
     /// Number of requests that may write, but probably don't. It is reset when one of them needs the leader.
     pub(crate) likely_reads: u32,
+    pub(super) postponed: Option<super::postponed::Postponed>,
 }
 
 /// The state of a blocking command. The client's node keeps it, so that any leader can continue with it.
@@ -400,6 +401,7 @@ impl Session {
                 class: Class::Read,
                 blocks,
                 likely_reads: 0,
+                postponed: None,
             }),
         });
     }
@@ -569,7 +571,7 @@ impl Session {
         self.ending = None;
         self.block = None;
         let batch = self.batches.front_mut().expect("it was under way");
-        batch.first = end;
+        (batch.first, batch.postponed) = (end, None);
         while batch.places.pop_front_if(|place| place.end <= end).is_some() {}
         let Some(mut done) = self.batches.pop_front_if(|batch| batch.first == batch.requests.len())
         else {

@@ -461,5 +461,11 @@ impl Sessions {
     }
 }
 
+/// Returns the clients whose requests are queued or running, each with the bytes of its requests.
+pub fn busy_clients(sessions: &Sessions) -> impl Iterator<Item = (LinkId, usize)> {
+    let busy = sessions.queued.iter().chain(&sessions.running);
+    busy.filter_map(|client| Some((*client, sessions.get(*client)?.size)))
+}
+
 #[cfg(test)]
 mod tests;

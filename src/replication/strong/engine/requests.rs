@@ -6,6 +6,7 @@ use crate::{
     client::{
         export::export,
         plan::Plan,
+        postponed::ReadLimit,
         reads::{confirm_committed, count_subscribers, list_committed, read, read_committed},
         session::{Attempt, Class, Unblock},
     },
@@ -72,7 +73,11 @@ impl Engine {
                 && let Some(client) = self.sessions.pop_queued()
             {
                 turn.set_client(Some(client));
-                self.begin_attempt(turn, client, budget);
+                if self.log().allowance.read_work_max.is_none() {
+                    self.begin_attempt(turn, client, budget);
+                } else {
+                    self.begin_limited_attempt(turn, client, budget);
+                }
                 self.sessions.update(client);
             }
             own = own.saturating_sub(1);
@@ -102,7 +107,17 @@ impl Engine {
         is_done
     }
 
+    /// Like `begin_attempt`, while reads have a limit of their own.
+    #[cold]
+    fn begin_limited_attempt(&mut self, turn: &mut Turn<'_>, client: LinkId, budget: &mut Budget) {
+        let Some(session) = self.sessions.get_mut(client) else { return };
+        let limit = ReadLimit::of(session, turn.now.mono, &self.replicator.log);
+        limit.apply(turn, |turn| self.begin_attempt(turn, client, budget));
+        limit.maybe_postpone(self.sessions.open(client), turn.now.mono);
+    }
+
     /// Starts the attempt of a client's first batch. If that can't run yet, it stays queued.
+    #[inline(always)]
     fn begin_attempt(&mut self, turn: &mut Turn<'_>, client: LinkId, budget: &mut Budget) {
         let Some(session) = self.sessions.get_mut(client) else { return };
         let Some(class) = session.begin_attempt(turn.now.mono) else { return };

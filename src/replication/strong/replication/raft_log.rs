@@ -275,11 +275,13 @@ impl RaftLog {
     /// Sets the memory that the log may use. Returns whether that releases requests which were held up.
     pub(crate) fn set_allowance(&mut self, allowance: Allowance) -> bool {
         let before = std::mem::replace(&mut self.allowance, allowance);
-        self.raft.set_kept(
+        self.raft.set_memory(
             self.limits.entries_kept.min(allowance.kept),
             self.limits.entries_kept_for_snapshot.min(allowance.kept_for_snapshot),
+            self.limits.entries_window.min(allowance.window),
         );
         (before.holds_writes && !allowance.holds_writes)
+            || (before.read_work_max.is_some() && allowance.read_work_max.is_none())
             || (before.holds_attempts && !allowance.holds_attempts)
             || (self.unsettled_size() > before.unsettled
                 && self.unsettled_size() <= allowance.unsettled)
@@ -413,7 +415,7 @@ impl RaftLog {
     }
 
     /// Returns the bytes of the entries that are uncommitted, or not on this node's disk.
-    pub(crate) fn unsettled_size(&self) -> u64 {
+    pub fn unsettled_size(&self) -> u64 {
         self.raft.size_after(self.raft.commit().min(self.raft.durable()))
     }
 
@@ -499,7 +501,9 @@ impl RaftLog {
         }
         let time_ms = self.note_time(&mut entry);
         self.size_hint = with_slack(entry.len().min(ENTRY_SIZE_MAX));
-        let is_whole = entry.len() <= 4 * self.limits.entry_piece;
+        // The link to a follower holds one entry beyond its window.
+        let piece = self.limits.entry_piece as u64;
+        let is_whole = entry.len() as u64 <= self.allowance.window.clamp(2 * piece, 4 * piece);
         let piece_size = if is_whole { usize::MAX } else { self.limits.entry_piece };
         if is_whole {
             // The entry may stay in memory for a while, and is accounted by its length, not its capacity.

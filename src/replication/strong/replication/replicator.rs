@@ -178,7 +178,10 @@ impl Replicator {
     #[inline]
     pub(crate) fn compact(&mut self, unneeded: Index) {
         self.log.raft.compact(unneeded);
-        self.log_reader.plan(&self.log.raft, self.log.limits.log_read_size);
+        // Two reads may be on their way to a follower.
+        let size =
+            (self.log.limits.log_read_size as u64).min(self.log.allowance.window.div_ceil(2));
+        self.log_reader.plan(&self.log.raft, size as usize);
     }
 
     #[inline]

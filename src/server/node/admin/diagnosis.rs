@@ -93,7 +93,7 @@ pub(crate) fn problems_to_log(
 }
 
 fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + use<> {
-    let ([disk_full, disk_low], [full, low]) = (disk_problems(node), memory_problems(node));
+    let ([disk_full, disk_low], [full, low]) = (disk_problems(node), memory_problems(node, now));
     let archive = archive_problem(node);
     [disk_full, disk_low, archive, full, low, setting_problem(node), refusal_problem(node, now)]
         .into_iter()
@@ -344,7 +344,7 @@ fn disk_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
     [full, low]
 }
 
-fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
+fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
     let (databases, settings) = (node.databases(), &node.setup.settings);
     let (counted, limit) = (capacity::counted(databases), settings.data_limit());
     let name = if limit == settings.memory_max {
@@ -380,7 +380,8 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
         )),
         _ => None,
     };
-    [full, low.map(|text| (Kind::MemoryLow, text))]
+    let waits = node.capacity.waits.problem(now.mono);
+    [full, waits.or(low).map(|text| (Kind::MemoryLow, text))]
 }
 
 fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {

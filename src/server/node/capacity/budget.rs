@@ -10,7 +10,7 @@ use base::{
 };
 use strong::Allowance;
 
-use super::members::MemberMemory;
+use super::{members::MemberMemory, reclaim::Lack};
 
 /// What the process is assumed to need besides its ledger, unless it is measured to need more. Under a limit of less
 /// than four times as much, a quarter of the limit is assumed.
@@ -37,6 +37,12 @@ const QUEUE_MIN_PART: u64 = 128;
 const QUEUE_PART: u64 = 16;
 /// Memory is short if less than the room divided by this is free.
 const SHORT_PART: u64 = 5;
+/// The entries on their way to all followers get the free memory divided by this, and those for each follower at least
+/// the room divided by [`WINDOW_MIN_PART`].
+const WINDOWS_PART: u64 = 4;
+const WINDOW_MIN_PART: u64 = 32;
+/// While unread replies take much of the memory, reads leave the room divided by this for writes.
+const KEPT_FROM_READS_PART: u64 = 4;
 /// A request may always allocate this many bytes, or the limit divided by [`WORK_MIN_PART`] if that is less.
 const WORK_MIN: u64 = 4 << 20;
 const WORK_MIN_PART: u64 = 64;
@@ -110,6 +116,9 @@ pub(crate) struct Demand {
     pub(crate) unsent_replies: u64,
     /// Whether the oldest large request waits for memory.
     pub(crate) is_input_waiting: bool,
+    pub(crate) followers: u64,
+    /// The size of a small request, and of a small reply.
+    pub(crate) small_max: usize,
 }
 
 /// The shares of the room, in bytes. The default is for a process without a limit.
@@ -121,6 +130,8 @@ pub(crate) struct Shares {
     pub(crate) work_max: Option<usize>,
     /// What one peer may leave unacknowledged in databases 1 and 2.
     pub(crate) outbox_max: Option<usize>,
+    /// Whether large writes wait for a snapshot, so that the rest of its share is left for small ones.
+    pub(crate) holds_large_writes: bool,
 }
 
 /// Returns the most memory that a write of `size` bytes needs: for the input, the request, the entry and the data.
@@ -153,6 +164,8 @@ pub(crate) struct Watch {
     pub(crate) is_on: bool,
     /// The next time, while something waits for memory.
     pub(crate) due_at: Option<Instant>,
+    /// The next time for any reason.
+    pub(crate) next_at: Option<Instant>,
     /// Since when no key may change, because of the old values that snapshots hold.
     pub(crate) held_since: Option<Instant>,
 }
@@ -261,29 +274,60 @@ impl Budget {
     pub(crate) fn shares(&self, demand: Demand) -> Shares {
         let (room, free, is_short) = (self.room(), self.free(), self.is_short());
         let queue_max = (free / QUEUES).clamp(room / QUEUE_MIN_PART, room / QUEUE_PART);
+        let has_saved = |usual: u64, if_short: u64| {
+            demand.saved.is_some_and(|saved| saved > if is_short { if_short } else { usual })
+                && !planted(Mutant::KeepsEveryOldValue)
+        };
         let allowance = Allowance {
             unsettled: queue_max,
             kept: if is_short || demand.is_input_waiting { 0 } else { room / 8 },
             kept_for_snapshot: if is_short { queue_max } else { room / 4 },
             received: (self.unused() + demand.receiving) / 3,
-            holds_writes: demand.saved.is_some_and(|saved| saved > room / 3 || is_short)
-                && !planted(Mutant::KeepsEveryOldValue),
+            window: (free / WINDOWS_PART / demand.followers.max(1)).max(room / WINDOW_MIN_PART),
+            read_work_max: self.wants_spare_buffers().then(|| {
+                (free.saturating_sub(room / KEPT_FROM_READS_PART) as usize).max(demand.small_max)
+            }),
+            holds_writes: has_saved(room / 3, room / QUEUE_PART),
             holds_attempts: self.ledger.replies + demand.unsent_replies > queue_max,
         };
         // Every member stores the changes of a request.
         let work_max = free.min(self.smallest_room()).max(WORK_MIN.min(self.limit / WORK_MIN_PART));
-        Shares { allowance, work_max: Some(work_max as usize), outbox_max: Some(room as usize / 8) }
+        Shares {
+            allowance,
+            work_max: Some(work_max as usize),
+            outbox_max: Some(room as usize / 8),
+            holds_large_writes: has_saved(room / 4, room / (2 * QUEUE_PART)),
+        }
     }
 
-    /// Returns the memory for large requests, in a cluster with this many members.
-    pub(crate) fn input_room(&self, members: usize) -> InputRoom {
+    /// Returns the memory for large requests, in a cluster with this many members. `evictable` is the bytes of data that
+    /// may make way for one.
+    pub(crate) fn input_room(&self, members: usize, evictable: u64) -> InputRoom {
         // A peer can't refuse a write that this node admits.
         let unclaimed = self.members.free().fold(self.free(), u64::min);
         let requests = self.ledger.requests;
         let available = unclaimed.saturating_sub(cost_of_request(requests) - requests);
         // All members admit requests into the same memory, so each takes only its share beyond the oldest one.
         let kept_for_oldest = (available - available / (members as u64 + 1)).max(self.room() / 2);
-        InputRoom { available, kept_for_oldest, cost_max: self.smallest_room() }
+        InputRoom { available, kept_for_oldest, cost_max: self.smallest_room() + evictable }
+    }
+
+    /// Returns what eviction must free for a write that needs `cost` bytes. With a cost of 0, that is what the process
+    /// has taken beyond half of its margin.
+    pub(crate) fn lack(&self, cost: u64) -> Lack {
+        let (Ledger { data, clients, .. }, margin) = (self.ledger, self.report().margin());
+        let used = data + self.unlisted.map_or(0, |it| it.latest).max(self.settled());
+        if cost == 0 {
+            return Lack { measured: (used + margin / 2).saturating_sub(self.limit), reported: 0 };
+        }
+        let wanted = cost + clients.min(self.client_share() as u64);
+        let here = (used + margin + wanted).saturating_sub(self.limit);
+        // What this node holds for the work in progress, the peers are likely to hold too.
+        let at_peers = self.members.free().min().map(|free| free + (self.ledger.total() - data));
+        Lack {
+            measured: here.max(wanted.saturating_sub(self.smallest_room())),
+            reported: at_peers.map_or(0, |free| cost.saturating_sub(free)),
+        }
     }
 
     /// Returns the bytes that the clients may hold even if memory is short.
@@ -295,13 +339,18 @@ impl Budget {
         READ_MIN.min(self.limit / READ_MIN_PART) as usize
     }
 
-    /// Whether the clients must give up the buffers that they keep for reuse.
+    /// Whether the clients must give up the buffers that they keep for reuse. If that is not enough, large replies wait.
     pub(crate) fn wants_spare_buffers(&self) -> bool {
         self.free() < self.room() / 2 && self.ledger.clients > self.client_share() as u64
     }
 
     pub(crate) fn wants_readers_closed(&self) -> bool {
         self.is_short() && self.ledger.clients > self.client_share() as u64
+    }
+
+    /// Whether the buffers have used up the room, and reach into the margin.
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.ledger.total() - self.ledger.data > self.room() + self.report().margin() / 4
     }
 
     /// Whether so much is free that the next measurement comes in time to notice a shortage.
@@ -376,7 +425,7 @@ mod tests {
     fn the_smallest_member_counts_while_it_is_one() {
         let (mut large, small) = (budget(4096, 100), budget(512, 100));
         large.members.on_reported(NodeId(1), small.report(), 7);
-        assert_eq!(large.input_room(2).available, 7);
+        assert_eq!(large.input_room(2, 0).available, 7);
         assert_eq!((large.data_max(), large.smallest_room()), (small.data_max(), small.room()));
         large.members.on_reported(NodeId(1), MemoryReport { ceiling: 5, ..small.report() }, 7);
         assert_eq!(large.data_max(), 5);
@@ -417,7 +466,7 @@ mod tests {
                 .holds_writes
         };
         assert!(!holds_writes(0, Some(213 * MIB)) && holds_writes(0, Some(214 * MIB)));
-        assert!(!holds_writes(520, None) && holds_writes(520, Some(0)));
+        assert!(!holds_writes(520, Some(40 * MIB)) && holds_writes(520, Some(41 * MIB)));
 
         let mut budget = with_clients(0);
         budget.ledger.replies = 30 * MIB;
@@ -431,7 +480,7 @@ mod tests {
     fn a_large_request_gets_what_admitted_requests_and_kept_entries_leave() {
         let mut budget = with_clients(0);
         budget.ledger.requests = 40 * MIB;
-        let InputRoom { available, kept_for_oldest, cost_max } = budget.input_room(3);
+        let InputRoom { available, kept_for_oldest, cost_max } = budget.input_room(3, 0);
         assert_eq!([available, kept_for_oldest, cost_max].map(|it| it / MIB), [460, 345, 640]);
         let waiting = Demand { is_input_waiting: true, ..Demand::default() };
         assert_eq!(budget.shares(waiting).allowance.kept, 0);

@@ -52,6 +52,8 @@ pub(crate) struct Eviction {
     pending: u64,
     /// Bytes that counted against the limit after the last turn.
     counted: u64,
+    /// The limit of the data in the last turn, or 0 for none.
+    limit: u64,
     /// Number of records and slots that this turn may still examine.
     looks: u64,
     /// Position of the cursor: `slot * Db::COUNT` plus the index of the database.
@@ -108,6 +110,7 @@ impl Eviction {
         let (is_idle, due_at) = (now.mono >= self.active_until, self.due_at.take());
         let leaves_it = is_idle && due_at.is_none() && !settings.caches.has(Db::STRONG);
         let slack = if leaves_it { settings.data_limit() / SLACK_PART } else { 0 };
+        let limit = std::mem::replace(&mut self.limit, settings.data_limit());
         if excess(databases, settings) <= slack || !has_candidates(databases, settings) {
             return false;
         }
@@ -115,7 +118,9 @@ impl Eviction {
             self.due_at = Some(due_at.unwrap_or(now.mono + PAUSE));
             return false;
         }
-        let grown = counted(databases).saturating_sub(self.counted.max(settings.data_limit()));
+        // What exceeds only a limit that has just been set or lowered was not written in this turn.
+        let before = if limit == 0 { u64::MAX } else { self.counted.max(limit) };
+        let grown = counted(databases).saturating_sub(before);
         self.looks = (LOOKS_PER_TURN + grown).min(LOOKS_MAX);
         true
     }

@@ -12,6 +12,7 @@ use data::{
     tx::{EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom},
 };
 
+pub(crate) mod backpressure;
 pub(crate) mod budget;
 pub(crate) mod disk;
 pub(crate) mod eviction;
@@ -19,6 +20,7 @@ mod gauge;
 mod lowest;
 pub(crate) mod members;
 pub(crate) mod memory;
+pub(crate) mod reclaim;
 pub(crate) mod share;
 pub(crate) mod stall;
 mod timeline;
@@ -58,6 +60,9 @@ const NO_DISKS: &str =
 pub(crate) struct Capacity {
     pub(crate) budget: Budget,
     pub(crate) watch: Watch,
+    pub(crate) backpressure: backpressure::Backpressure,
+    pub(crate) waits: backpressure::Waits,
+    pub(crate) reclaim: reclaim::Reclaim,
     /// Whether the data are near the limit that follows from the memory of the process.
     pub(crate) is_near_limit: bool,
     pub(crate) disk: Disk,

@@ -13,6 +13,19 @@ use crate::{
 };
 use base::{limits::OutputLimit, time::Instant};
 
+/// Which clients may be closed for the memory of the process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Closable {
+    /// Any, if all of them together hold more than this many bytes.
+    Above(usize),
+    Stalled,
+}
+
+/// Notes which clients have read since the last check, if the next one is due.
+pub(crate) fn check_readers(now: Instant, all: &mut Connections) {
+    all.readers.check(now, &mut all.table);
+}
+
 impl Connections {
     /// Sets whether the numbers 1 and 2 name strong databases, and closes the connections whose selected database
     /// changes meaning.
@@ -47,7 +60,7 @@ impl Connections {
         // One message to many subscribers can use up the memory before the turn ends.
         while self.buffers.total() > self.unshared_max
             && self.unshared() > self.unshared_max
-            && self.close_largest_reader(0)
+            && self.close_largest_reader(Closable::Above(0))
         {}
     }
 
@@ -86,19 +99,23 @@ impl Connections {
         }
     }
 
-    /// Closes the client with the largest buffers, to free memory for the process, unless all of them together hold at
-    /// most `kept` bytes. Those that are sending a large request, or hold little, don't count. Returns whether it did.
-    pub(crate) fn close_largest_reader(&mut self, kept: usize) -> bool {
+    /// Closes the client with the largest buffers, to free memory for the process. Stalled clients go first. Those that
+    /// are sending a large request, or hold little, don't count. Returns whether it has closed one.
+    pub(crate) fn close_largest_reader(&mut self, closable: Closable) -> bool {
         let (mut total, mut largest) = (0, None);
-        for (link, Client { connection, input, counted, .. }) in self.iter() {
+        for (link, client @ Client { connection, input, counted, .. }) in self.iter() {
             let pending = connection.unwritten() + connection.unparsed();
             if *input == InputState::Small && pending > self.large_inputs.small_max {
                 let size = self.buffers.part_of(counted);
                 total += size;
-                largest = largest.max(Some((size, link)));
+                largest = largest.max(Some((self.readers.has_stalled(link, client), size, link)));
             }
         }
-        let Some((_, link)) = largest.filter(|_| total > kept) else { return false };
+        let may_close = |(has_stalled, ..): &(bool, usize, LinkId)| match closable {
+            Closable::Above(kept) => total > kept,
+            Closable::Stalled => *has_stalled,
+        };
+        let Some((.., link)) = largest.filter(may_close) else { return false };
         self.unread.on_evicted();
         self.close_with_warning(
             link,

@@ -12,22 +12,32 @@ use crate::{
 use base::{
     limits::Timing,
     probe::{Mutant, planted},
+    proto::{Args, resp},
     time::Instant,
 };
+use data::{acl::Login, command::Spec};
 use net::Table;
 
 /// A request of up to this many bytes needs no admission, unless memory is short.
-pub(super) const SMALL_INPUT_MAX: usize = 64 * 1024;
+pub(crate) const SMALL_INPUT_MAX: usize = 64 * 1024;
 
 /// The requests that have or need an admission, oldest first.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct LargeInputs {
+pub(crate) struct LargeInputs {
     queue: Vec<LargeInput>,
     /// The size above which a request needs an admission.
-    pub(super) small_max: usize,
+    pub(crate) small_max: usize,
     /// The bytes for the small requests of all clients, and the least that each client gets.
     small_room: usize,
     small_min: usize,
+}
+
+/// The oldest large request after a turn.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Admission {
+    pub(crate) is_waiting: bool,
+    /// The memory that it needs if it is a write, whether or not it is admitted. Otherwise 0.
+    pub(crate) cost_of_write: u64,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -87,18 +97,18 @@ impl LargeInputs {
         clients.map(|client| client.connection.unparsed_room()).sum()
     }
 
-    /// Decides which requests are read in the next turn. Returns whether the oldest one waits, and the clients whose
-    /// request must be refused.
+    /// Decides which requests are read in the next turn. Also returns the clients whose request must be refused.
     pub(super) fn admit(
         &mut self,
         now: Instant,
         table: &mut Table<Client>,
         room: InputRoom,
         timing: &Timing,
-    ) -> (bool, Vec<LinkId>) {
+    ) -> (Admission, Vec<LinkId>) {
         self.drop_finished(table);
         let mut available = room.available.saturating_sub(self.claims(now, table, timing));
         let (mut is_oldest, mut is_blocked, mut refused) = (true, false, Vec::new());
+        let mut cost_of_write = 0;
         for input in &mut self.queue {
             let Some(client) = table.get_mut(input.link) else { continue };
             let size = client.connection.incoming();
@@ -123,10 +133,12 @@ impl LargeInputs {
                     is_blocked |= is_oldest;
                 }
             }
-            is_oldest = false;
+            if std::mem::take(&mut is_oldest) && is_writing(client) {
+                cost_of_write = cost_of_request(size as u64);
+            }
         }
         refused.iter().for_each(|link| self.forget(*link));
-        (is_blocked, refused)
+        (Admission { is_waiting: is_blocked, cost_of_write }, refused)
     }
 
     /// Removes the requests that are complete. The next large one of the same client goes to the end of the queue.
@@ -165,6 +177,20 @@ impl LargeInputs {
 fn claim(Client { connection, .. }: &Client) -> u64 {
     let arrived = connection.unparsed() + connection.multi.size();
     cost_of_request(connection.incoming() as u64).saturating_sub(arrived as u64)
+}
+
+/// Whether the client is sending a transaction, or a command that may write and that its user may call.
+fn is_writing(Client { connection, .. }: &Client) -> bool {
+    let may_call = |called: &Spec| match connection.login() {
+        Login::Default => true,
+        Login::Nobody => false,
+        Login::User(user) => user.check(called, Args::NONE, connection.db_number()).is_ok(),
+    };
+    let called = resp::command_name(connection.tail.pending()).and_then(Spec::named);
+    let writes = |called: &Spec| (called.may_write || called.runs_script()) && may_call(called);
+    called.map_or(connection.multi.is_open(), |called| {
+        writes(called) || connection.multi.size() > connection.missing()
+    })
 }
 
 fn is_silent(client: &Client, now: Instant, timing: &Timing) -> bool {

@@ -7,10 +7,11 @@
 //! the driver.
 
 pub(crate) mod buffers;
-mod closing;
+pub(crate) mod closing;
 mod connection;
 mod inputs;
 pub(crate) mod list;
+mod readers;
 pub(crate) mod state;
 mod unread;
 
@@ -32,7 +33,8 @@ use data::{
     command::{op::Absence, parameters::Settings},
     tx::Excerpt,
 };
-use inputs::{LargeInputs, SMALL_INPUT_MAX};
+use inputs::LargeInputs;
+pub(crate) use inputs::{Admission, SMALL_INPUT_MAX};
 use net::Table;
 use state::{Caller, Client, InputState};
 
@@ -56,7 +58,8 @@ pub(crate) struct Connections {
     /// The bytes that the process had free after the last turn, and what the buffers would hold if they took all of it.
     free: usize,
     unshared_max: usize,
-    large_inputs: LargeInputs,
+    pub(crate) large_inputs: LargeInputs,
+    pub(crate) readers: readers::Readers,
     /// Connections to the HTTP port. They don't count as clients, because they could otherwise keep clients out.
     for_pages: VecDeque<LinkId>,
     /// Clients that were answered since their finished requests were last counted.
@@ -161,16 +164,14 @@ impl Connections {
         self.large_inputs.unfilled(&self.table)
     }
 
-    /// Decides which large requests are read in the next turn, and refuses those that can't be. Returns whether the
-    /// oldest one waits.
-    pub(crate) fn admit_inputs(&mut self, now: Now, room: InputRoom, timing: &Timing) -> bool {
-        let (is_waiting, refused) =
-            self.large_inputs.admit(now.mono, &mut self.table, room, timing);
+    /// Decides which large requests are read in the next turn, and refuses those that can't be.
+    pub(crate) fn admit_inputs(&mut self, now: Now, room: InputRoom, timing: &Timing) -> Admission {
+        let (admission, refused) = self.large_inputs.admit(now.mono, &mut self.table, room, timing);
         let (error, limits) = (RequestError::NoMemory { max: room.size_max() }, self.limits);
         for link in refused {
             self.run(now, link, |client| client.connection.refuse_unfinished(error, &limits));
         }
-        is_waiting
+        admission
     }
 
     /// Returns how many bytes to read from a link at a time. If there is little memory for each client, not much more
@@ -252,6 +253,7 @@ impl Connections {
         self.sliced.retain(|other| *other != link);
         self.large_inputs.forget(link);
         self.unread.forget(link);
+        self.readers.forget(link);
         self.dropped.extend(client.connection.into_excerpts());
     }
 
@@ -567,9 +569,9 @@ impl Connections {
         self.table.pop_dirty()
     }
 
-    /// Returns the number of clients that can go on with their requests.
-    pub(crate) fn resumable(&self) -> usize {
-        self.resumable.len()
+    /// Returns the clients that can go on with their requests.
+    pub(crate) fn resumable(&self) -> impl ExactSizeIterator<Item = LinkId> {
+        self.resumable.iter().copied()
     }
 
     pub(crate) fn poll_resumable(&mut self) -> Option<LinkId> {

@@ -97,6 +97,8 @@ pub(crate) struct ClientInfo {
     pub(crate) written: u64,
     /// The number of bytes that the client has sent.
     pub(crate) received: u64,
+    /// The number of bytes in the last read.
+    pub(crate) last_read: usize,
     /// The number of the client's commands that have started, including those in transactions.
     pub(crate) commands: u64,
     /// The last signature that the audit trail has made for the client.
@@ -138,6 +140,7 @@ impl ClientInfo {
             active,
             written: 0,
             received: 0,
+            last_read: 0,
             commands: 0,
             signature: None,
             login,

@@ -449,7 +449,7 @@ impl Node {
         table.begin_run(link);
         let (limits, client) = (*table.limits(), table.current());
         if let Input::Bytes(bytes) = input {
-            client.client_info.heard = now.mono;
+            (client.client_info.heard, client.client_info.last_read) = (now.mono, bytes.len());
             client.client_info.received += bytes.len() as u64;
             self.monitoring.stats.traffic.on_received(bytes.len());
         }
@@ -502,7 +502,7 @@ impl Node {
             (client.fresh && !planted(Mutant::HelloNotRead))
                 || (self.clients.table.takes_more(client)
                     // The writes that hold the clients may wait for this client's snapshot.
-                    && (!self.holds_clients() || self.strong.sessions.is_exporting(link)))
+                    && (!self.holds_clients() || self.strong.sessions.is_exporting(link) || crate::capacity::backpressure::passes(self, link)))
         })
     }
 

@@ -7,7 +7,7 @@ use crate::{
     Node,
     accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
     admin::{info::Process, script_info::ScriptInfo},
-    capacity::{Cache, Candidate, counted, disk::Fullness, index_limits},
+    capacity::{Cache, Candidate, backpressure::passes, counted, disk::Fullness, index_limits},
     client::{self, Clients, Input, strong::Continuation},
     peers::Service,
     refusal::Refusal,
@@ -97,6 +97,7 @@ impl Node {
         if self.settings().memory_max > 0
             || self.capacity.is_near_limit
             || self.capacity.eviction.due_at.is_some()
+            || self.capacity.reclaim.has_target()
         {
             self.evict(now);
         }
@@ -195,7 +196,7 @@ impl Node {
         self.replica.wall_clock.check(now.mono);
         self.watch_stalls(now);
         self.clients.close_overdue(now, &mut self.monitoring.stats);
-        let is_full = self.is_log_backed_up() || self.is_loaded();
+        let is_full = self.is_log_backed_up() || self.holds_clients();
         let monitors = &self.monitoring.observer.monitors;
         self.clients.close_idle(now, self.setup.settings.idle_seconds, is_full, monitors);
         self.forget_closed();
@@ -223,7 +224,7 @@ impl Node {
         due.maybe(self.levels.as_ref().and_then(|levels| levels.next_timer()));
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.capacity.eviction.due_at);
-        due.maybe(self.capacity.watch.due_at);
+        due.maybe(self.capacity.watch.next_at);
         due.maybe(self.sentinel.as_ref().and_then(|sentinel| sentinel.next_timer()));
         due.maybe(self.cluster_port.as_ref().and_then(|port| port.next_timer()));
         due.get()
@@ -248,20 +249,22 @@ impl Node {
 impl Node {
     /// Whether a client or a background job can continue immediately.
     pub(crate) fn can_resume_clients(&self) -> bool {
-        let can_resume =
-            self.clients.table.resumable() > 0 || self.clients.accounts.scripts.has_waiting();
-        (can_resume && !self.holds_clients()) || self.can_run_background()
+        let table = &self.clients.table;
+        let can_resume = table.resumable().len() > 0 || self.clients.accounts.scripts.has_waiting();
+        let may = || !self.holds_clients() || table.resumable().any(|link| passes(self, link));
+        (can_resume && may()) || self.can_run_background()
     }
 
     /// Resumes the clients that have read enough of their replies.
     pub(crate) fn resume_clients(&mut self, now: Now) {
-        for _ in 0..self.clients.table.resumable() {
-            // Resuming all of them at once could produce a batch that is too large for the log.
-            if self.holds_clients() {
-                break;
-            }
+        for _ in 0..self.clients.table.resumable().len() {
             let Some(link) = self.clients.table.poll_resumable() else { break };
-            self.run_client(now, link, Input::Resume);
+            // Resuming all of them at once could produce a batch that is too large for the log.
+            if self.holds_clients() && !passes(self, link) {
+                self.clients.table.wake(link);
+            } else {
+                self.run_client(now, link, Input::Resume);
+            }
         }
     }
 
@@ -310,7 +313,7 @@ impl Node {
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
         let databases = Databases::of(&self.replica.store, &self.tables);
-        let own = &self.setup.settings;
+        let own = &self.capacity.reclaim.applied_to(self.setup.settings);
         if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, databases, own) {
             self.strong.replicator.send_memory_limit(limit, own.policy);
         }
@@ -318,7 +321,8 @@ impl Node {
             self.capacity.eviction.due_at = None;
             return;
         }
-        let settings = &self.capacity.lowest.applied_to(now.mono, own);
+        let settings =
+            &self.capacity.reclaim.applied_to(self.capacity.lowest.applied_to(now.mono, own));
         if !self.capacity.eviction.begin(now, databases, settings) {
             return;
         }

@@ -6,15 +6,23 @@
 use crate::{
     LinkId, Node,
     capacity::{
+        backpressure::{Cause, sends_little, small_size_max},
         budget::{Demand, InputRoom, Ledger, MemoryReport, Shares, Watch},
         counted,
+        eviction::has_candidates,
+        reclaim::Lack,
+    },
+    connections::{
+        Admission,
+        closing::{Closable, check_readers},
     },
     wire::Frame,
 };
 use base::{
+    limits::Limits,
     probe::{Mutant, planted},
     record::NodeId,
-    time::{Instant, Millis, Now},
+    time::{Earliest, Instant, Millis, Now},
 };
 
 /// How often the shares are computed again while something waits for memory.
@@ -39,11 +47,20 @@ impl Node {
         self.capacity.watch.due_at.is_some()
     }
 
+    /// Whether keys are evicted unless the next measurement is lower, so that the driver should return free memory to
+    /// the system before it measures.
+    #[must_use]
+    pub const fn evicts_for_memory(&self) -> bool {
+        self.capacity.reclaim.is_measuring()
+    }
+
     /// Returns how many bytes the driver may read from a link at a time.
     #[inline]
     #[must_use]
     pub fn read_size_max(&self, link: LinkId) -> usize {
-        self.clients.table.read_size_max(link)
+        let usual = self.clients.table.read_size_max(link);
+        let is_held = self.holds_clients() && self.clients.table.get(link).is_some();
+        if is_held { usual.min(small_size_max(self)) } else { usual }
     }
 
     /// Returns the bytes of data and buffers that the node holds.
@@ -118,32 +135,45 @@ impl Node {
             return self.lift_shares(now);
         }
         self.capacity.budget.ledger = self.ledger();
-        self.close_slow_readers();
+        let has_postponed_reads = self.setup.shares.allowance.read_work_max.is_some()
+            && strong::has_postponed_reads(&self.strong.sessions);
+        close_slow_readers(self, now.mono, has_postponed_reads);
         self.follow_data_limit();
-        let is_input_waiting = self.admit_inputs(now);
+        let Admission { is_waiting: is_input_waiting, cost_of_write } = self.admit_inputs(now);
+        reclaim(self, now.mono, cost_of_write);
         if self.capacity.budget.has_news() {
             self.report_memory();
         }
 
         let unsent = if self.raft().leads().is_some() { self.links.unsent_size() } else { 0 };
-        let windows = self.setup.limits.entries_window * (self.members.len() as u64 - 1);
+        let (followers, small_max) = (self.members.len() as u64 - 1, small_size_max(self));
+        let Limits { entries_window, entry_piece, .. } = self.setup.limits;
+        let window = self.setup.shares.allowance.window.saturating_add(2 * entry_piece as u64);
+        let windows = entries_window.min(window) * followers;
         let shares = self.capacity.budget.shares(Demand {
             saved: self.tables.old_values.saved_size().map(|size| size as u64),
             receiving: self.strong.replicator.post.begun_size() as u64,
             // What the links hold beyond the windows of entries are mostly replies to the reads of followers that lag.
             unsent_replies: (unsent as u64).saturating_sub(windows),
             is_input_waiting,
+            followers,
+            small_max,
         });
-        let (allowance, watch) = (shares.allowance, &mut self.capacity.watch);
-        watch.is_on = allowance.holds_writes
-            || allowance.holds_attempts
-            || self.clients.table.has_large_inputs()
-            || !self.capacity.budget.is_ample();
-        watch.due_at = (is_input_waiting || allowance.holds_writes).then(|| now.mono + RETRY);
+        let allowance = shares.allowance;
         self.setup.shares = shares;
         self.strong.set_allowance(allowance);
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
-        self.drop_stalled_snapshots(now, allowance.holds_writes);
+        // Many small replies must not add up to a large one.
+        let output_max = allowance.read_work_max.map_or(usize::MAX, |_| small_max);
+        self.clients.table.limits.output_pause = self.setup.limits.output_pause.min(output_max);
+        pause_large_requests(self, now.mono);
+        let cause = [
+            (shares.holds_large_writes, Cause::OldValues),
+            (is_input_waiting, Cause::LargeRequest),
+            (has_postponed_reads, Cause::UnreadReplies),
+        ];
+        watch(self, now.mono, cause.into_iter().find_map(|(is, cause)| is.then_some(cause)));
+        self.drop_stalled_snapshots(now, shares.holds_large_writes);
     }
 
     /// Returns to the fixed limits, because the process has none any more.
@@ -151,6 +181,8 @@ impl Node {
         (self.capacity.watch, self.setup.shares) = (Watch::default(), Shares::default());
         self.strong.set_allowance(self.setup.shares.allowance);
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
+        (self.capacity.backpressure, self.capacity.reclaim) = Default::default();
+        self.clients.table.limits.output_pause = self.setup.limits.output_pause;
         self.clients.table.set_room(usize::MAX, usize::MAX, 0);
         let (all, timing) = (u64::MAX / 8, &self.setup.timing);
         let room = InputRoom { available: all, kept_for_oldest: 0, cost_max: all };
@@ -173,36 +205,21 @@ impl Node {
         }
     }
 
-    /// Decides how much is read from the clients. Returns whether the oldest large request waits.
-    fn admit_inputs(&mut self, now: Now) -> bool {
+    /// Decides how much is read from the clients.
+    fn admit_inputs(&mut self, now: Now) -> Admission {
+        let evictable = if self.clients.table.has_large_inputs() { evictable(self) } else { 0 };
         let (budget, table) = (&self.capacity.budget, &mut self.clients.table);
         table.set_room(budget.free() as usize, budget.client_share(), budget.read_min());
         if !table.has_large_inputs() {
-            return false;
+            return Admission::default();
         }
-        let room = budget.input_room(self.members.len());
-        let is_waiting = table.admit_inputs(now, room, &self.setup.timing);
+        let room = budget.input_room(self.members.len(), evictable);
+        let admission = table.admit_inputs(now, room, &self.setup.timing);
         self.forget_closed();
-        is_waiting
+        admission
     }
 
-    /// While memory is short and the clients hold much of it, closes the one that holds most (P4).
-    /// Before that, clients give up the buffers that they keep for reuse.
-    fn close_slow_readers(&mut self) {
-        if self.capacity.budget.wants_spare_buffers() {
-            self.clients.table.change_all(|_, client| client.connection.free_spare());
-            self.capacity.budget.ledger = self.ledger();
-        }
-        while self.capacity.budget.wants_readers_closed()
-            && !planted(Mutant::KeepsSlowReaders)
-            && self.clients.table.close_largest_reader(self.capacity.budget.client_share())
-        {
-            self.forget_closed();
-            self.capacity.budget.ledger = self.ledger();
-        }
-    }
-
-    /// Ends the snapshots that have held up all writes for some time, and whose readers don't get on (P3).
+    /// Ends the snapshots that have held up writes for some time, and whose readers don't get on (P3).
     fn drop_stalled_snapshots(&mut self, time: Now, holds_writes: bool) {
         let now = time.mono;
         let (since, timeout) = (&mut self.capacity.watch.held_since, self.setup.timing.silence);
@@ -227,5 +244,79 @@ impl Node {
             }
             self.forget_closed();
         }
+    }
+}
+
+/// Whether keys may be evicted for the memory of the process.
+fn is_cache(node: &Node) -> bool {
+    has_candidates(node.databases(), node.settings())
+}
+
+/// Returns the bytes of data that may make way for one large write: what exceeds half of their limit.
+fn evictable(node: &Node) -> u64 {
+    let (databases, settings) = (node.databases(), node.settings());
+    let may_evict_all = is_cache(node) && !settings.policy.volatile;
+    if may_evict_all { counted(databases).saturating_sub(settings.data_limit() / 2) } else { 0 }
+}
+
+/// Has a cache evict what its process lacks, and what the oldest large write lacks, which needs `cost` bytes.
+fn reclaim(node: &mut Node, now: Instant, cost: u64) {
+    let lack = Some(node.capacity.budget.lack(cost)).filter(|lack| *lack != Lack::default());
+    let lack = lack.filter(|_| is_cache(node)).unwrap_or_default();
+    let (counted, limit) = (counted(node.databases()), node.settings().data_limit());
+    node.capacity.reclaim.update(now, lack, counted, limit);
+}
+
+/// Leaves gaps for small requests between large ones (P5).
+fn pause_large_requests(node: &mut Node, now: Instant) {
+    let (log, share) = (node.strong.log(), node.setup.requests_size_max() as u64);
+    let is_full =
+        !node.capacity.budget.is_ample() && (node.is_crowded() || log.unsettled_size() > share);
+    let small_max = small_size_max(node);
+    let is_small = |(link, size): (LinkId, usize)| {
+        let client = node.clients.table.get(link);
+        size <= small_max && client.is_some_and(|client| sends_little(client, small_max))
+    };
+    let has_small = || strong::busy_clients(&node.strong.sessions).any(is_small);
+    node.capacity.backpressure.update(now, is_full, has_small);
+}
+
+/// Decides when the shares are computed again. `cause` is what requests wait for, if anything.
+fn watch(node: &mut Node, now: Instant, cause: Option<Cause>) {
+    let (capacity, table) = (&mut node.capacity, &node.clients.table);
+    let (allowance, mut next) = (node.setup.shares.allowance, Earliest::NONE);
+    capacity.waits.update(now, cause);
+    capacity.watch.due_at =
+        (cause.is_some() || capacity.reclaim.is_measuring()).then(|| now + RETRY);
+    next.maybe(capacity.watch.due_at);
+    next.maybe(capacity.backpressure.pause_end());
+    next.maybe(table.readers.next_check().filter(|_| allowance.read_work_max.is_some()));
+    capacity.watch.next_at = next.get();
+    capacity.watch.is_on = capacity.watch.next_at.is_some()
+        || allowance.holds_attempts
+        || table.has_large_inputs()
+        || !capacity.budget.is_ample();
+}
+
+/// While the clients hold memory that is needed, closes those that have stopped reading (P4). Before that, clients
+/// give up the buffers that they keep for reuse.
+fn close_slow_readers(node: &mut Node, now: Instant, has_postponed_reads: bool) {
+    check_readers(now, &mut node.clients.table);
+    if node.capacity.budget.wants_spare_buffers() {
+        node.clients.table.change_all(|_, client| client.connection.free_spare());
+        node.capacity.budget.ledger = node.ledger();
+    }
+    let is_awaited = has_postponed_reads || node.capacity.watch.due_at.is_some();
+    while let budget = &node.capacity.budget
+        && (budget.wants_readers_closed() || (is_awaited && budget.wants_spare_buffers()))
+        && !planted(Mutant::KeepsSlowReaders)
+        && node.clients.table.close_largest_reader(if budget.is_overdrawn() {
+            Closable::Above(budget.client_share())
+        } else {
+            Closable::Stalled
+        })
+    {
+        node.forget_closed();
+        node.capacity.budget.ledger = node.ledger();
     }
 }

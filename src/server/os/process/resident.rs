@@ -58,7 +58,8 @@ impl ResidentMemory {
         self.lowest = self.lowest.min(resident);
         let growth_max =
             (limit.saturating_sub(self.lowest) / GROWTH_PART).max(limit / GROWTH_MIN_PART);
-        if limit > 0 && resident > limit / 2 && resident - self.lowest > growth_max {
+        let has_grown = limit > 0 && resident > limit / 2 && resident - self.lowest > growth_max;
+        if has_grown || node.evicts_for_memory() {
             // The loop can free memory faster than the purger returns it, so here it waits.
             memory::purge();
             resident = memory::resident_bytes().0.unwrap_or(resident);

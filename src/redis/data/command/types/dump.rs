@@ -68,7 +68,7 @@ fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
 }
 
 /// Returns the bytes that DUMP allocates for a collection.
-fn memory_of_dump(collection: Collection<'_>) -> usize {
+pub(super) fn memory_of_dump(collection: Collection<'_>) -> usize {
     let (size, len) = (collection.elements.size(), collection.elements.len());
     match collection.head.kind {
         // JSON text is longer than the stored document.

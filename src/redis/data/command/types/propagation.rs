@@ -6,6 +6,7 @@
 
 use super::{
     descriptor::{PendingEdit, Propagation},
+    dump::memory_of_dump,
     kinds::descriptor,
 };
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
         strong::{Change, Collection, NoteKind},
     },
 };
-use base::record::fields::Fields;
+use base::{meter::Meter, record::fields::Fields};
 
 /// The kind of the note that precedes an edit in the log while a replica is attached. It holds the number of commands
 /// (u32), and the commands.
@@ -50,7 +51,8 @@ pub(crate) fn encode_note(changes: &mut Vec<u8>, write: impl FnOnce(&mut Command
 }
 
 impl Edited<'_> {
-    pub(crate) fn write(self, commands: &mut Commands<'_>) {
+    /// Writes the commands. They are incomplete if `meter` is exceeded, so the request must then be undone.
+    pub(crate) fn write(self, commands: &mut Commands<'_>, meter: &Meter) {
         let Self { key, before, steps, expiry: [mut old_expiry, expiry] } = self;
         if before.elements.is_empty() {
             old_expiry = None;
@@ -61,7 +63,7 @@ impl Edited<'_> {
             && (descriptor(before.head.kind).propagate)(&edit, commands)
                 == Propagation::NeedsRestore
         {
-            self.restore(commands);
+            self.restore(commands, meter);
             old_expiry = None;
         }
         if expiry != old_expiry {
@@ -71,12 +73,18 @@ impl Edited<'_> {
 
     /// Replaces the key with the collection as it is after the edit, unless a later edit has yet to complete it.
     #[cold]
-    fn restore(self, commands: &mut Commands<'_>) {
+    fn restore(self, commands: &mut Commands<'_>, meter: &Meter) {
+        let copy_size = self.before.elements.size() + self.steps.0.len();
+        if meter.check_size(copy_size).is_err() {
+            return;
+        }
         let (mut tree, pruned) = (self.before.elements.to_tree(), &mut Pruned::default());
         self.steps.iter().for_each(|step| step.apply(&mut tree, pruned));
         let after = Collection { elements: Sequence::Tree(&tree), ..self.before };
         let descriptor = descriptor(after.head.kind);
-        if (descriptor.is_complete)(after) {
+        if (descriptor.is_complete)(after)
+            && meter.check_size(copy_size + memory_of_dump(after)).is_ok()
+        {
             let payload = rdb::dump(&(descriptor.value)(after));
             commands.command(&[b"RESTORE", self.key, b"0", &payload, b"REPLACE"]);
         }

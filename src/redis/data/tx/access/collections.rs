@@ -421,7 +421,7 @@ impl Tx<'_> {
         let (found, start) = (self.tables.keys.find(self.db, key), self.changes.len());
         if let Some(before) = found.and_then(|found| self.tables.keys.collection(self.db, found)) {
             let edited = Edited { key: key.bytes, before, steps, expiry };
-            encode_note(self.changes, |commands| edited.write(commands));
+            encode_note(self.changes, |commands| edited.write(commands, &self.meter));
         }
         self.outcome.work.bytes += self.changes.len() - start;
     }

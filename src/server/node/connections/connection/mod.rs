@@ -115,7 +115,7 @@ pub struct Connection {
     reply_mode: ReplyMode,
     last: Last,
     /// Input that is not parsed yet: an unfinished request, or what arrived during a pause.
-    tail: OutBuf,
+    pub(super) tail: OutBuf,
     /// The parser's progress in the request at the start of `tail`.
     progress: Progress,
     /// Number of bytes that `tail` must have before it is worth parsing again.
