@@ -264,7 +264,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses more than 90 % of its memory"
+          summary: "{{ $labels.instance }} uses more than 90 % of its memory, or requests wait for it"
           runbook: docs/operate/failures.md#memory-full
 
       - alert: QuorateMemoryFull

@@ -68,7 +68,9 @@ pub(crate) fn passes(node: &Node, link: LinkId) -> bool {
     let Some(client) = node.clients.table.get(link) else { return false };
     let (count, size) = node.under_way();
     let is_log_full = node.is_log_backed_up() && !node.capacity.disk.is_stalled();
-    if is_log_full || count > node.setup.limits.requests_max || client.connection.is_held() {
+    // A blocked client is read, so that no element is popped for it after it has left.
+    let is_busy = client.connection.is_held() && !node.strong.sessions.is_blocked(link);
+    if is_log_full || is_busy || count > node.setup.limits.requests_max {
         return false;
     }
     // Small requests alone may exceed the share all the time. They must not keep the large ones out.

@@ -243,7 +243,7 @@ impl Eviction {
 }
 
 /// Whether the policy allows any key to be evicted.
-pub(super) fn has_candidates(
+pub(crate) fn has_candidates(
     databases: Databases<'_>,
     Settings { policy, caches, .. }: &Settings,
 ) -> bool {

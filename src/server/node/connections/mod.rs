@@ -570,8 +570,8 @@ impl Connections {
     }
 
     /// Returns the clients that can go on with their requests.
-    pub(crate) fn resumable(&self) -> impl ExactSizeIterator<Item = LinkId> {
-        self.resumable.iter().copied()
+    pub(crate) const fn resumable(&self) -> &VecDeque<LinkId> {
+        &self.resumable
     }
 
     pub(crate) fn poll_resumable(&mut self) -> Option<LinkId> {

@@ -502,7 +502,7 @@ impl Node {
             (client.fresh && !planted(Mutant::HelloNotRead))
                 || (self.clients.table.takes_more(client)
                     // The writes that hold the clients may wait for this client's snapshot.
-                    && (!self.holds_clients() || self.strong.sessions.is_exporting(link) || crate::capacity::backpressure::passes(self, link)))
+                    && (!self.holds_clients() || self.strong.sessions.is_exporting(link) || capacity::backpressure::passes(self, link)))
         })
     }
 

@@ -250,8 +250,10 @@ impl Node {
     /// Whether a client or a background job can continue immediately.
     pub(crate) fn can_resume_clients(&self) -> bool {
         let table = &self.clients.table;
-        let can_resume = table.resumable().len() > 0 || self.clients.accounts.scripts.has_waiting();
-        let may = || !self.holds_clients() || table.resumable().any(|link| passes(self, link));
+        let can_resume =
+            !table.resumable().is_empty() || self.clients.accounts.scripts.has_waiting();
+        let may =
+            || !self.holds_clients() || table.resumable().iter().any(|link| passes(self, *link));
         (can_resume && may()) || self.can_run_background()
     }
 
