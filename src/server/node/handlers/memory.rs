@@ -27,6 +27,8 @@ use base::{
 
 /// How often the shares are computed again while something waits for memory.
 const RETRY: Millis = Millis(10);
+/// The first protocol with [`Frame::GrowthMax`].
+const HAS_GROWTH_MAX: u16 = 22;
 
 /// The methods that drivers and simulations call.
 impl Node {
@@ -39,6 +41,12 @@ impl Node {
             self.capacity.budget.on_resident(now.mono, resident_bytes, counted);
             self.capacity.watch.is_on = true;
         }
+    }
+
+    /// Reports the bytes that other programs leave for the process, or `u64::MAX`. That takes effect with the next
+    /// [`Node::handle_resident`].
+    pub fn handle_memory_left(&mut self, bytes: u64) {
+        self.capacity.budget.on_left(bytes);
     }
 
     /// Whether something waits for memory, so that the driver should return free memory to the system without delay.
@@ -92,6 +100,7 @@ impl Node {
     pub(crate) fn report_memory(&mut self) {
         let (budget, peers) = (&mut self.capacity.budget, &mut self.peers);
         budget.members.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
+        budget.neighbours.follow_peers(peers.in_reach());
         if budget.limit() == 0 {
             return;
         }
@@ -99,10 +108,18 @@ impl Node {
         budget.reported_free = free;
         for peer in peers.iter_mut() {
             peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
+            let shared = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
+            if shared >= Some(HAS_GROWTH_MAX) {
+                peer.ask(&Frame::GrowthMax { size: budget.neighbours.report() });
+            }
         }
     }
 
     pub(crate) fn on_memory(&mut self, from: NodeId, frame: Frame<'_>) {
+        if let Frame::GrowthMax { size } = frame {
+            self.capacity.budget.neighbours.on_reported(from, size);
+            return self.follow_data_limit();
+        }
         let Frame::Memory { limit, rest: unlisted, ceiling, free } = frame else { return };
         self.capacity.budget.members.on_reported(
             from,
@@ -115,7 +132,8 @@ impl Node {
     fn follow_data_limit(&mut self) {
         let data_max = self.capacity.budget.data_max();
         self.setup.settings.process_data_max = data_max;
-        self.capacity.is_near_limit = counted(self.databases()) > data_max / 4 * 3 && data_max > 0;
+        let lowest = data_max.min(self.capacity.budget.neighbours.growth_max().unwrap_or(u64::MAX));
+        self.capacity.is_near_limit = counted(self.databases()) > lowest / 4 * 3 && lowest > 0;
     }
 }
 
@@ -247,22 +265,25 @@ impl Node {
     }
 }
 
-/// Whether keys may be evicted for the memory of the process.
-fn is_cache(node: &Node) -> bool {
+/// Whether keys may be evicted for a large write. They are not while it is other programs that take the memory.
+fn evicts_for_writes(node: &Node) -> bool {
     has_candidates(node.databases(), node.settings())
+        && node.capacity.budget.neighbours.growth_max().is_none()
 }
 
 /// Returns the bytes of data that may make way for one large write: what exceeds half of their limit.
 fn evictable(node: &Node) -> u64 {
     let (databases, settings) = (node.databases(), node.settings());
-    let may_evict_all = is_cache(node) && !settings.policy.volatile;
+    let may_evict_all = evicts_for_writes(node) && !settings.policy.volatile;
     if may_evict_all { counted(databases).saturating_sub(settings.data_limit() / 2) } else { 0 }
 }
 
 /// Has a cache evict what its process lacks, and what the oldest large write lacks, which needs `cost` bytes.
 fn reclaim(node: &mut Node, now: Instant, cost: u64) {
+    let cost = if cost > 0 && evicts_for_writes(node) { cost } else { 0 };
     let lack = Some(node.capacity.budget.lack(cost)).filter(|lack| *lack != Lack::default());
-    let lack = lack.filter(|_| is_cache(node)).unwrap_or_default();
+    let lack =
+        lack.filter(|_| has_candidates(node.databases(), node.settings())).unwrap_or_default();
     let (counted, limit) = (counted(node.databases()), node.settings().data_limit());
     node.capacity.reclaim.update(now, lack, counted, limit);
 }
