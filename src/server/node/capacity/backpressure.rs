@@ -1,4 +1,4 @@
-//! Which clients are read while the requests in progress exceed their share of the memory (P5 in
+//! Which clients are read while the requests in progress exceed their share of the memory (P8 in
 //! `docs/internals/memory.md`), and for how long requests have waited for memory.
 //!
 //! A small write that is read at once still waits for the large ones before it in the log. If those followed each other

@@ -288,7 +288,7 @@ fn reclaim(node: &mut Node, now: Instant, cost: u64) {
     node.capacity.reclaim.update(now, lack, counted, limit);
 }
 
-/// Leaves gaps for small requests between large ones (P5).
+/// Leaves gaps for small requests between large ones (P8).
 fn pause_large_requests(node: &mut Node, now: Instant) {
     let (log, share) = (node.strong.log(), node.setup.requests_size_max() as u64);
     let is_full =
