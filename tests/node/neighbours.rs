@@ -14,6 +14,7 @@ fn caches() -> Stage {
     (0..3).for_each(|node| leave(&mut stage, node, u64::MAX));
     stage.run(200);
     (0..3).for_each(|node| assert_eq!(stage.ask(node, CACHE), "+OK"));
+    assert_eq!(stage.ask(0, "FLUSHDB"), "+OK");
     stage
 }
 
@@ -90,9 +91,11 @@ fn a_cache_goes_on_evicting_beside_a_small_neighbour_or_with_a_lower_max_memory(
         let stage = &mut caches();
         for node in 0..3 {
             assert_eq!(stage.ask(node, &format!("CONFIG SET maxmemory {max_memory}")), "+OK");
-            leave(stage, node, left);
         }
-        assert!((0..200).all(|key| add(stage, 1, key)));
+        for key in 0..200 {
+            (0..3).for_each(|node| leave(stage, node, left));
+            assert!(add(stage, 1, key), "{left} {key}");
+        }
     }
 }
 
