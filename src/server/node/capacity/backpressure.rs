@@ -62,7 +62,7 @@ impl Backpressure {
     }
 }
 
-/// Whether a client may go on although others must wait. Each such client has at most one small read in progress.
+/// Whether a client may go on although others must wait. Each such client has the requests of at most one read in progress.
 #[cold]
 pub(crate) fn passes(node: &Node, link: LinkId) -> bool {
     let Some(client) = node.clients.table.get(link) else { return false };
@@ -85,7 +85,7 @@ pub(crate) fn passes(node: &Node, link: LinkId) -> bool {
     may_read || sends_little(client, small_max)
 }
 
-/// Returns the most that is read at a time from a client that [`passes`].
+/// Returns the size up to which a request is small.
 pub(crate) fn small_size_max(node: &Node) -> usize {
     node.clients
         .table

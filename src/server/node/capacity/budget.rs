@@ -117,8 +117,8 @@ pub(crate) struct Demand {
     /// Whether the oldest large request waits for memory.
     pub(crate) is_input_waiting: bool,
     pub(crate) followers: u64,
-    /// The size of a small request, and of a small reply.
-    pub(crate) small_max: usize,
+    /// While unread replies take much of the memory: the size up to which a reply never waits.
+    pub(crate) small_reply_max: Option<usize>,
 }
 
 /// The shares of the room, in bytes. The default is for a process without a limit.
@@ -313,9 +313,9 @@ impl Budget {
             kept_for_snapshot: if is_short { queue_max } else { room / 4 },
             received: (self.unused() + demand.receiving) / 3,
             window: (free / WINDOWS_PART / demand.followers.max(1)).max(room / WINDOW_MIN_PART),
-            read_work_max: self.wants_spare_buffers().then(|| {
-                (free.saturating_sub(room / KEPT_FROM_READS_PART) as usize).max(demand.small_max)
-            }),
+            read_work_max: demand
+                .small_reply_max
+                .map(|least| least.max(free.saturating_sub(room / KEPT_FROM_READS_PART) as usize)),
             holds_writes: has_saved(room / 3, room / QUEUE_PART),
             holds_attempts: self.ledger.replies + demand.unsent_replies > queue_max,
         };
@@ -368,7 +368,7 @@ impl Budget {
         READ_MIN.min(self.limit / READ_MIN_PART) as usize
     }
 
-    /// Whether the clients must give up the buffers that they keep for reuse. If that is not enough, large replies wait.
+    /// Whether the clients must give up the buffers that they keep for reuse.
     pub(crate) fn wants_spare_buffers(&self) -> bool {
         self.free() < self.room() / 2 && self.ledger.clients > self.client_share() as u64
     }

@@ -67,9 +67,7 @@ impl Node {
     #[inline]
     #[must_use]
     pub fn read_size_max(&self, link: LinkId) -> usize {
-        let usual = self.clients.table.read_size_max(link);
-        let is_held = self.holds_clients() && self.clients.table.get(link).is_some();
-        if is_held { usual.min(small_size_max(self)) } else { usual }
+        self.clients.table.read_size_max(link)
     }
 
     /// Returns the bytes of data and buffers that the node holds.
@@ -176,7 +174,7 @@ impl Node {
             unsent_replies: (unsent as u64).saturating_sub(windows),
             is_input_waiting,
             followers,
-            small_max,
+            small_reply_max: has_many_unread_replies(self).then_some(small_max),
         });
         let allowance = shares.allowance;
         self.setup.shares = shares;
@@ -200,7 +198,8 @@ impl Node {
         (self.capacity.watch, self.setup.shares) = (Watch::default(), Shares::default());
         self.strong.set_allowance(self.setup.shares.allowance);
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
-        (self.capacity.backpressure, self.capacity.reclaim) = Default::default();
+        (self.capacity.backpressure, self.capacity.waits, self.capacity.reclaim) =
+            Default::default();
         self.clients.table.limits.output_pause = self.setup.limits.output_pause;
         self.clients.table.set_room(usize::MAX, usize::MAX, 0);
         let (all, timing) = (u64::MAX / 8, &self.setup.timing);
@@ -281,12 +280,25 @@ fn evictable(node: &Node) -> u64 {
 
 /// Has a cache evict what its process lacks, and what the oldest large write lacks, which needs `cost` bytes.
 fn reclaim(node: &mut Node, now: Instant, cost: u64) {
+    if node.databases().has_garbage() {
+        // Deleted data that are still being freed make room.
+        return;
+    }
     let cost = if cost > 0 && evicts_for_writes(node) { cost } else { 0 };
     let lack = Some(node.capacity.budget.lack(cost)).filter(|lack| *lack != Lack::default());
     let lack =
         lack.filter(|_| has_candidates(node.databases(), node.settings())).unwrap_or_default();
     let (counted, limit) = (counted(node.databases()), node.settings().data_limit());
     node.capacity.reclaim.update(now, lack, counted, limit);
+}
+
+/// Whether half of the room is taken, and replies that clients have not read exceed their share.
+fn has_many_unread_replies(node: &Node) -> bool {
+    let budget = &node.capacity.budget;
+    let unread = node.clients.table.iter().map(|(_, client)| client.connection.unread());
+    budget.wants_spare_buffers()
+        && unread.sum::<usize>() > budget.client_share()
+        && !planted(Mutant::KeepsSlowReaders)
 }
 
 /// Leaves gaps for small requests between large ones (P8).
