@@ -55,7 +55,7 @@ fn nothing_is_evicted_for_a_read_or_for_a_user_who_may_not_write() {
 #[test]
 fn a_cache_evicts_until_its_allocator_returns_pages() {
     let stage = &mut full_cache(1);
-    let client = send(stage, 0, &set("large", 30_000));
+    let client = send(stage, 0, &set("large", 70_000));
     for _ in 0..50 {
         let (node, now) = stage.cluster.drive(0).expect("the node is up");
         let held = node.memory_held();

@@ -119,8 +119,13 @@ impl Log {
 
     /// Returns the size of the entries after `after` and up to `last`, as far as they are in memory.
     pub(crate) fn size(&self, after: Index, last: Index) -> u64 {
-        let sum = |index| self.stored(index).map_or(self.dropped, |(_, sum)| *sum);
-        sum(last).saturating_sub(sum(after))
+        self.size_up_to(last).saturating_sub(self.size_up_to(after))
+    }
+
+    /// Returns the cumulative size of the entries up to `index`, or of the dropped ones if it is not in memory.
+    #[inline]
+    pub(crate) fn size_up_to(&self, index: Index) -> u64 {
+        self.stored(index).map_or(self.dropped, |(_, sum)| *sum)
     }
 
     /// Returns the size of the whole proposal that the first entry is a piece of, or 0 if that entry is not a piece.

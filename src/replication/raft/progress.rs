@@ -60,6 +60,9 @@ pub(crate) struct Progress {
     from_disk: Vec<Entry>,
     /// `from_disk` is sent once the follower has this index, so that at most two such batches are in flight.
     from_disk_after: Index,
+    /// Set while entries are unacknowledged that were dropped from memory, so that their size is not known: the last
+    /// entry that had been sent then, and the cumulative size up to it. Only half a window follows until it is stored.
+    unmeasured: Option<(Index, u64)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -99,6 +102,7 @@ impl Progress {
             flow: Flow::Probing { is_sent: false },
             from_disk: Vec::new(),
             from_disk_after: Index(0),
+            unmeasured: None,
         }
     }
 
@@ -187,7 +191,7 @@ impl Progress {
     pub(crate) fn probe(&mut self) {
         self.flow = Flow::Probing { is_sent: false };
         (self.commit_sent, self.announced) = (Index(0), Index(0));
-        (self.from_disk, self.from_disk_after) = (Vec::new(), Index(0));
+        (self.from_disk, self.from_disk_after, self.unmeasured) = (Vec::new(), Index(0), None);
     }
 
     /// Whether this acknowledgement is the first to show that the follower has restarted or lost data.
@@ -297,10 +301,20 @@ impl Progress {
             && self.next <= last
             && let Some(entry) = log.entry(self.next)
             && log.size(self.matched, self.next.previous()) < window
+            && (self.matched >= log.base().index || self.has_room_after_dropped(log, window))
         {
             entries.push(entry.clone());
             self.next = self.next.next();
         }
         entries
+    }
+
+    /// Whether the next entry may be sent although the follower has not acknowledged all dropped ones.
+    #[cold]
+    fn has_room_after_dropped(&mut self, log: &Log, window: u64) -> bool {
+        let (last, is_stuck) = (self.next.previous(), self.stuck.0.1 > STUCK_HEARTBEATS);
+        self.unmeasured.take_if(|(index, _)| *index <= self.matched);
+        let (_, size) = *self.unmeasured.get_or_insert((last, log.size_up_to(last)));
+        log.size_up_to(last).saturating_sub(size) <= window / 2 || (is_stuck && last < self.needed)
     }
 }
