@@ -525,8 +525,8 @@ impl Node {
         count > self.setup.limits.requests_max || size > self.setup.requests_size_max()
     }
 
-    /// Whether clients must wait, unless they [pass](crate::capacity::backpressure::passes). While the disk accepts no
-    /// writes, a full log does not block clients: their writes are refused instead.
+    /// Whether clients must wait, except for those with small requests (P8). While the disk accepts no writes, a
+    /// full log does not block clients: their writes are refused instead.
     pub(crate) fn holds_clients(&self) -> bool {
         self.is_loaded()
             || self.capacity.backpressure.is_paused()

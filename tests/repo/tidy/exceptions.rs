@@ -23,7 +23,7 @@ pub(super) const MANY_METHODS: &[(&str, usize)] = &[
     ("src/server/node/connections/connection/replies: Replies", 51),
     ("src/server/node/connections/connection: Connection", 126),
     ("src/server/node/connections: Connections", 63),
-    ("src/server/node/node: Node", 367),
+    ("src/server/node/node: Node", 366),
     ("src/server/node/shards/state: Shards", 83),
     ("src/server/os/network/sockets: Sockets", 53),
 ];

@@ -135,13 +135,7 @@ fn advance(
         Attempt::Asked(_) if is_export(session) => session.on_confirmed(),
         Attempt::Asked(_) | Attempt::Listing(..) if budget.is_spent(lua) => return true,
         Attempt::Asked(_) if log.allowance.read_work_max.is_some() => {
-            let limit = ReadLimit::of(session, turn.now.mono, log);
-            if matches!(limit, ReadLimit::Wait) {
-                session.restart();
-            }
-            limit.apply(turn, |turn| _ = read_at_follower(session, turn, None, lua, &log.limits));
-            budget.add(&session.replies, 0);
-            limit.maybe_postpone(session, turn.now.mono);
+            read_with_limit(session, turn, log, lua, budget)
         }
         Attempt::Asked(_) => {
             reached(Hook::FollowerRead);
@@ -181,6 +175,24 @@ fn advance(
         Attempt::Blocked | Attempt::Over(_) | Attempt::Routed | Attempt::Waiting => {}
     }
     false
+}
+
+/// Reads at a follower while reads have a limit of their own.
+#[cold]
+fn read_with_limit(
+    session: &mut Session,
+    turn: &mut Turn<'_>,
+    log: &RaftLog,
+    lua: &mut lua::Engine,
+    budget: &mut Budget,
+) {
+    let limit = ReadLimit::of(session, turn.now.mono, log);
+    if matches!(limit, ReadLimit::Wait) {
+        session.restart();
+    }
+    limit.apply(turn, |turn| _ = read_at_follower(session, turn, None, lua, &log.limits));
+    budget.add(&session.replies, 0);
+    limit.maybe_postpone(session, turn.now.mono);
 }
 
 /// Whether the whole proposal that starts at exactly this entry is committed, as far as the entries in memory show.

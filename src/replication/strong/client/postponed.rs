@@ -5,18 +5,11 @@
 //! has ended, and after `progress-timeout` with the limit of any other request.
 
 use super::{
-    session::{Class, Session},
+    session::{Class, Postponed, Session},
     sessions::Sessions,
 };
 use crate::{replication::raft_log::RaftLog, turn::Turn};
 use base::{proto::reply::error_code, time::Instant};
-
-#[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct Postponed {
-    since: Instant,
-    /// The limit that the batch has exceeded.
-    work_max: usize,
-}
 
 /// How the next attempt of a session runs.
 #[derive(Clone, Copy, Debug)]

@@ -73,7 +73,15 @@ pub struct Batch {
     pub(crate) blocks: bool,
     /// Number of requests that may write, but probably don't. It is reset when one of them needs the leader.
     pub(crate) likely_reads: u32,
-    pub(super) postponed: Option<super::postponed::Postponed>,
+    pub(super) postponed: Option<Postponed>,
+}
+
+/// A read that waits for the memory of its reply.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Postponed {
+    pub(super) since: Instant,
+    /// The limit that it has exceeded.
+    pub(super) work_max: usize,
 }
 
 /// The state of a blocking command. The client's node keeps it, so that any leader can continue with it.

@@ -76,7 +76,7 @@ impl Engine {
                 if self.log().allowance.read_work_max.is_none() {
                     self.begin_attempt(turn, client, budget);
                 } else {
-                    self.begin_limited_attempt(turn, client, budget);
+                    begin_limited_attempt(self, turn, client, budget);
                 }
                 self.sessions.update(client);
             }
@@ -105,15 +105,6 @@ impl Engine {
             || self.runner().is_none_or(|mut it| it.serve_blocked(turn, turn.now.mono, budget));
         self.wants_turn |= !is_done;
         is_done
-    }
-
-    /// Like `begin_attempt`, while reads have a limit of their own.
-    #[cold]
-    fn begin_limited_attempt(&mut self, turn: &mut Turn<'_>, client: LinkId, budget: &mut Budget) {
-        let Some(session) = self.sessions.get_mut(client) else { return };
-        let limit = ReadLimit::of(session, turn.now.mono, &self.replicator.log);
-        limit.apply(turn, |turn| self.begin_attempt(turn, client, budget));
-        limit.maybe_postpone(self.sessions.open(client), turn.now.mono);
     }
 
     /// Starts the attempt of a client's first batch. If that can't run yet, it stays queued.
@@ -171,6 +162,20 @@ impl Engine {
         // A local read may have started KEYS, or found that it needs another kind of attempt.
         self.wants_turn |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
     }
+}
+
+/// Like [`Engine::begin_attempt`], while reads have a limit of their own.
+#[cold]
+fn begin_limited_attempt(
+    engine: &mut Engine,
+    turn: &mut Turn<'_>,
+    client: LinkId,
+    budget: &mut Budget,
+) {
+    let Some(session) = engine.sessions.get_mut(client) else { return };
+    let limit = ReadLimit::of(session, turn.now.mono, &engine.replicator.log);
+    limit.apply(turn, |turn| engine.begin_attempt(turn, client, budget));
+    limit.maybe_postpone(engine.sessions.open(client), turn.now.mono);
 }
 
 /// Clients that stop waiting.

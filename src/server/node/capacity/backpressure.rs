@@ -7,14 +7,6 @@
 
 use base::time::{Instant, Millis};
 
-use crate::{
-    LinkId, Node,
-    connections::{
-        SMALL_INPUT_MAX,
-        state::{Client, InputState},
-    },
-};
-
 /// A pause ends once no small request has been seen for this long.
 const SMALL_SEEN_FOR: Millis = Millis(50);
 /// The time in which the share is exceeded counts from this length on, and up to `PAUSE_MAX`.
@@ -60,46 +52,6 @@ impl Backpressure {
     pub(crate) fn pause_end(&self) -> Option<Instant> {
         Some(self.paused_until?.min(self.small_seen_at? + SMALL_SEEN_FOR))
     }
-}
-
-/// Whether a client may go on although others must wait. Each such client has the requests of at most one read in progress.
-#[cold]
-pub(crate) fn passes(node: &Node, link: LinkId) -> bool {
-    let Some(client) = node.clients.table.get(link) else { return false };
-    let (count, size) = node.under_way();
-    let is_log_full = node.is_log_backed_up() && !node.capacity.disk.is_stalled();
-    // A blocked client is read, so that no element is popped for it after it has left.
-    let is_busy = client.connection.is_held() && !node.strong.sessions.is_blocked(link);
-    if is_log_full || is_busy || count > node.setup.limits.requests_max {
-        return false;
-    }
-    // Small requests alone may exceed the share all the time. They must not keep the large ones out.
-    let small_max = small_size_max(node);
-    let has_room = size.max(node.clients.background.load().1)
-        <= node.setup.requests_size_max().max(count * small_max);
-    let has_read = client.input == InputState::Small
-        && client.connection.last().is_some_and(|last| !last.may_write);
-    let is_paused = node.capacity.backpressure.is_paused()
-        || (node.setup.shares.holds_large_writes && !has_read);
-    let may_read = has_room && !is_paused && (client.connection.wants_read() || !node.is_loaded());
-    may_read || sends_little(client, small_max)
-}
-
-/// Returns the size up to which a request is small.
-pub(crate) fn small_size_max(node: &Node) -> usize {
-    node.clients
-        .table
-        .large_inputs
-        .small_max
-        .min(SMALL_INPUT_MAX)
-        .min(node.setup.limits.requests_size_max.div_ceil(16))
-}
-
-/// Whether a client is neither in the middle of a large request, nor of a long pipeline.
-pub(crate) fn sends_little(client: &Client, small_max: usize) -> bool {
-    let unread = client.connection.incoming().max(client.connection.unparsed());
-    client.input == InputState::Small
-        && (unread == 0 || (unread <= small_max && client.client_info.last_read < small_max))
 }
 
 /// What requests wait for.

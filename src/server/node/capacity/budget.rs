@@ -329,8 +329,8 @@ impl Budget {
         }
     }
 
-    /// Returns the memory for large requests, in a cluster with this many members. `evictable` is the bytes of data that
-    /// may make way for one.
+    /// Returns the memory for large requests, in a cluster with this many members. `evictable` is the bytes of data
+    /// that may make way for one.
     pub(crate) fn input_room(&self, members: usize, evictable: u64) -> InputRoom {
         // A peer can't refuse a write that this node admits.
         let unclaimed = self.members.free().fold(self.free(), u64::min);

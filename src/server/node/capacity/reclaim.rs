@@ -1,8 +1,8 @@
 //! Evicts keys of a cache that is within the limit of its data, because the process lacks memory: a large write does
 //! not fit beside the data, or the allocator holds pages that are mostly empty.
 //!
-//! An evicted key need not free a page. So the data shrink in steps that double, and the process is measured after each.
-//! The result is only a target for eviction: no write is refused because of it.
+//! An evicted key need not free a page. So the data shrink in steps that double, and the process is measured after
+//! each. The result is only a target for eviction: no write is refused because of it.
 
 use base::time::{Instant, Millis};
 use data::command::parameters::Settings;

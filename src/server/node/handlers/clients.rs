@@ -2,6 +2,7 @@
 //!
 //! This module owns no state. Every function that may close a client ends with `forget_closed`.
 
+use super::memory::passes;
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, UnixSocketOptions,
     accounts::{admission::HAS_SHARDS, is_local},
@@ -502,7 +503,9 @@ impl Node {
             (client.fresh && !planted(Mutant::HelloNotRead))
                 || (self.clients.table.takes_more(client)
                     // The writes that hold the clients may wait for this client's snapshot.
-                    && (!self.holds_clients() || self.strong.sessions.is_exporting(link) || capacity::backpressure::passes(self, link)))
+                    && (!self.holds_clients()
+                        || self.strong.sessions.is_exporting(link)
+                        || passes(self, link)))
         })
     }
 

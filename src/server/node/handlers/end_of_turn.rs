@@ -2,12 +2,12 @@
 //!
 //! This module owns no state. It calls the components in order, and passes each one what it needs from the others.
 
-use super::roles;
+use super::{memory::passes, roles};
 use crate::{
     Node,
     accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
     admin::{info::Process, script_info::ScriptInfo},
-    capacity::{Cache, Candidate, backpressure::passes, counted, disk::Fullness, index_limits},
+    capacity::{Cache, Candidate, counted, disk::Fullness, index_limits},
     client::{self, Clients, Input, strong::Continuation},
     peers::Service,
     refusal::Refusal,

@@ -6,15 +6,16 @@
 use crate::{
     LinkId, Node,
     capacity::{
-        backpressure::{Cause, sends_little, small_size_max},
-        budget::{Demand, InputRoom, Ledger, MemoryReport, Shares, Watch},
+        backpressure::Cause,
+        budget::{Budget, Demand, InputRoom, Ledger, MemoryReport, Shares, Watch},
         counted,
         eviction::has_candidates,
         reclaim::Lack,
     },
     connections::{
-        Admission,
+        Admission, SMALL_INPUT_MAX,
         closing::{Closable, check_readers},
+        state::{Client, InputState},
     },
     wire::Frame,
 };
@@ -296,9 +297,12 @@ fn reclaim(node: &mut Node, now: Instant, cost: u64) {
 fn has_many_unread_replies(node: &Node) -> bool {
     let budget = &node.capacity.budget;
     let unread = node.clients.table.iter().map(|(_, client)| client.connection.unread());
-    budget.wants_spare_buffers()
-        && unread.sum::<usize>() > budget.client_share()
-        && !planted(Mutant::KeepsSlowReaders)
+    limits_readers(budget) && unread.sum::<usize>() > budget.client_share()
+}
+
+/// Whether the clients hold so much that their replies may have to wait, and stalled ones may be closed (P4).
+fn limits_readers(budget: &Budget) -> bool {
+    budget.wants_spare_buffers() && !planted(Mutant::KeepsSlowReaders)
 }
 
 /// Leaves gaps for small requests between large ones (P8).
@@ -342,8 +346,8 @@ fn close_slow_readers(node: &mut Node, now: Instant, has_postponed_reads: bool) 
     }
     let is_awaited = has_postponed_reads || node.capacity.watch.due_at.is_some();
     while let budget = &node.capacity.budget
-        && (budget.wants_readers_closed() || (is_awaited && budget.wants_spare_buffers()))
-        && !planted(Mutant::KeepsSlowReaders)
+        && limits_readers(budget)
+        && (is_awaited || budget.wants_readers_closed())
         && node.clients.table.close_largest_reader(if budget.is_overdrawn() {
             Closable::Above(budget.client_share())
         } else {
@@ -353,4 +357,44 @@ fn close_slow_readers(node: &mut Node, now: Instant, has_postponed_reads: bool) 
         node.forget_closed();
         node.capacity.budget.ledger = node.ledger();
     }
+}
+
+/// Whether a client may go on although others must wait (P8). It then adds the requests of one read at most.
+#[cold]
+pub(super) fn passes(node: &Node, link: LinkId) -> bool {
+    let Some(client) = node.clients.table.get(link) else { return false };
+    let (count, size) = node.under_way();
+    let is_log_full = node.is_log_backed_up() && !node.capacity.disk.is_stalled();
+    // A blocked client is read, so that no element is popped for it after it has left.
+    let is_busy = client.connection.is_held() && !node.strong.sessions.is_blocked(link);
+    if is_log_full || is_busy || count > node.setup.limits.requests_max {
+        return false;
+    }
+    // Small requests alone may exceed the share all the time. They must not keep the large ones out.
+    let small_max = small_size_max(node);
+    let has_room = size.max(node.clients.background.load().1)
+        <= node.setup.requests_size_max().max(count * small_max);
+    let has_read = client.input == InputState::Small
+        && client.connection.last().is_some_and(|last| !last.may_write);
+    let is_paused = node.capacity.backpressure.is_paused()
+        || (node.setup.shares.holds_large_writes && !has_read);
+    let may_read = has_room && !is_paused && (client.connection.wants_read() || !node.is_loaded());
+    may_read || sends_little(client, small_max)
+}
+
+/// Returns the size up to which a request is small.
+fn small_size_max(node: &Node) -> usize {
+    node.clients
+        .table
+        .large_inputs
+        .small_max
+        .min(SMALL_INPUT_MAX)
+        .min(node.setup.limits.requests_size_max.div_ceil(16))
+}
+
+/// Whether a client is neither in the middle of a large request, nor of a long pipeline.
+fn sends_little(client: &Client, small_max: usize) -> bool {
+    let unread = client.connection.incoming().max(client.connection.unparsed());
+    client.input == InputState::Small
+        && (unread == 0 || (unread <= small_max && client.client_info.last_read < small_max))
 }
