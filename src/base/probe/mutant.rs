@@ -324,12 +324,26 @@ named! {
         IgnoresOtherWriters => "ignores_other_writers",
         /// P1: a node accepts what fits its own memory, although another member has less.
         IgnoresSmallestMember => "ignores_smallest_member",
+        /// P5: the cluster goes by the limit of a member that is too small for its data.
+        GoesByTooSmallMember => "goes_by_too_small_member",
+        /// P5: members are too small although they are the majority.
+        GoesByLargestMember => "goes_by_largest_member",
+        /// P5: a member is too small as soon as a full cluster exceeds its limit by a byte.
+        DropsFullMember => "drops_full_member",
+        /// P6: a member that is too small stays connected, and takes all entries.
+        TooSmallMemberStays => "too_small_member_stays",
+        /// P7: a member replays the entries that it has missed, however large the data were meanwhile.
+        ReplaysBeyondLimit => "replays_beyond_limit",
         /// P2: a large request is read although there is no memory for it.
         AdmitsEveryRequest => "admits_every_request",
         /// P3: keys keep changing however many old values the snapshots hold.
         KeepsEveryOldValue => "keeps_every_old_value",
         /// P4: clients that don't read stay connected although the process is short of memory.
         KeepsSlowReaders => "keeps_slow_readers",
+        /// The replay at a start keeps its entries in memory, whatever the limit of the process.
+        KeepsReplayedEntries => "keeps_replayed_entries",
+        /// A member goes on loading a snapshot that does not fit in its process.
+        LoadsEverySnapshot => "loads_every_snapshot",
         /// A dump has only the keys of the first slot.
         DumpLacksKeys => "dump_lacks_keys",
         /// An append-only file stays after a write that it lacks.

@@ -113,11 +113,13 @@ fn serve(
     let (from_flags, mut options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());
     options.keeps_nothing = network.redis.refusals.persistence;
+    options.process_max = loaded.parameters().process_max;
     let membership = MembershipOptions {
         from_flags,
         join: &node.join,
         discovers: node.discovers(),
         advertises,
+        memory_limit: os::process_limit(options.process_max).unwrap_or(0),
         data: &options,
         tls: access.tls.as_ref(),
     };

@@ -17,11 +17,13 @@ pub(crate) mod budget;
 pub(crate) mod disk;
 pub(crate) mod eviction;
 mod gauge;
+pub(crate) mod loading;
 mod lowest;
 pub(crate) mod members;
 pub(crate) mod memory;
 mod neighbours;
 pub(crate) mod reclaim;
+mod report;
 pub(crate) mod share;
 pub(crate) mod stall;
 mod timeline;
@@ -70,6 +72,7 @@ pub(crate) struct Capacity {
     pub(crate) is_near_limit: bool,
     pub(crate) disk: Disk,
     pub(crate) eviction: Eviction,
+    pub(crate) loads: loading::Loads,
     pub(crate) lowest: Lowest,
     pub(crate) stalls: stall::Stalls,
     pub(crate) usage: Usage,

@@ -3,6 +3,7 @@
 //! This module owns no state. It fills the ledger from the components, and gives each one the share of the room that
 //! the budget has computed.
 
+use super::member_memory;
 use crate::{
     LinkId, Node,
     capacity::{
@@ -10,7 +11,7 @@ use crate::{
         budget::{Budget, Demand, InputRoom, Ledger, MemoryReport, Shares, Watch},
         counted,
         eviction::has_candidates,
-        reclaim::Lack,
+        reclaim::{Lack, Reclaim},
     },
     connections::{
         Admission, SMALL_INPUT_MAX,
@@ -42,6 +43,7 @@ impl Node {
             let counted = counted(self.databases());
             self.capacity.budget.on_resident(now.mono, resident_bytes, counted);
             self.capacity.watch.is_on = true;
+            self.capacity.loads.resident = resident_bytes;
         }
     }
 
@@ -71,6 +73,12 @@ impl Node {
         self.clients.table.read_size_max(link)
     }
 
+    /// Whether this node has disconnected because its memory does not hold the data of its cluster.
+    #[must_use]
+    pub const fn is_too_small(&self) -> bool {
+        self.capacity.budget.members.is_too_small()
+    }
+
     /// Returns the bytes of data and buffers that the node holds.
     #[must_use]
     pub fn memory_held(&self) -> u64 {
@@ -98,6 +106,7 @@ impl Node {
 
     /// Tells the peers what this node has room for.
     pub(crate) fn report_memory(&mut self) {
+        member_memory::report(self);
         let (budget, peers) = (&mut self.capacity.budget, &mut self.peers);
         budget.members.follow_peers(|member| peers.get(member).is_some(), peers.in_reach());
         budget.neighbours.follow_peers(peers.in_reach());
@@ -129,7 +138,8 @@ impl Node {
         self.follow_data_limit();
     }
 
-    fn follow_data_limit(&mut self) {
+    pub(super) fn follow_data_limit(&mut self) {
+        member_memory::judge(self);
         let data_max = self.capacity.budget.data_max();
         self.setup.settings.process_data_max = data_max;
         let lowest = data_max.min(self.capacity.budget.neighbours.growth_max().unwrap_or(u64::MAX));
@@ -144,6 +154,7 @@ impl Node {
     pub(crate) fn maybe_share_memory(&mut self, now: Now) {
         if self.capacity.watch.is_on || self.clients.table.has_large_inputs() {
             self.share_memory(now);
+            member_memory::follow_verdicts(self, now);
         }
     }
 
@@ -153,6 +164,7 @@ impl Node {
             return self.lift_shares(now);
         }
         self.capacity.budget.ledger = self.ledger();
+        let declines_snapshots = super::loading::watch_snapshot(self, now);
         let has_postponed_reads = self.setup.shares.allowance.read_work_max.is_some()
             && strong::has_postponed_reads(&self.strong.sessions);
         close_slow_readers(self, now.mono, has_postponed_reads);
@@ -168,7 +180,7 @@ impl Node {
         let Limits { entries_window, entry_piece, .. } = self.setup.limits;
         let window = self.setup.shares.allowance.window.saturating_add(2 * entry_piece as u64);
         let windows = entries_window.min(window) * followers;
-        let shares = self.capacity.budget.shares(Demand {
+        let mut shares = self.capacity.budget.shares(Demand {
             saved: self.tables.old_values.saved_size().map(|size| size as u64),
             receiving: self.strong.replicator.post.begun_size() as u64,
             // What the links hold beyond the windows of entries are mostly replies to the reads of followers that lag.
@@ -177,9 +189,14 @@ impl Node {
             followers,
             small_reply_max: has_many_unread_replies(self).then_some(small_max),
         });
+        // The next leader runs the writes that wait.
+        shares.allowance.holds_writes |=
+            self.capacity.budget.members.is_too_small() && self.raft().leads().is_some();
+        shares.holds_large_writes |= shares.allowance.holds_writes;
         let allowance = shares.allowance;
         self.setup.shares = shares;
         self.strong.set_allowance(allowance);
+        self.strong.replicator.declines_snapshots = declines_snapshots;
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
         // Many small replies must not add up to a large one.
         let output_max = allowance.read_work_max.map_or(usize::MAX, |_| small_max);
@@ -198,6 +215,7 @@ impl Node {
     fn lift_shares(&mut self, now: Now) {
         (self.capacity.watch, self.setup.shares) = (Watch::default(), Shares::default());
         self.strong.set_allowance(self.setup.shares.allowance);
+        self.strong.replicator.declines_snapshots = false;
         self.replica.set_outbox_size_max(self.setup.outbox_size_max());
         (self.capacity.backpressure, self.capacity.waits, self.capacity.reclaim) =
             Default::default();
@@ -281,6 +299,10 @@ fn evictable(node: &Node) -> u64 {
 
 /// Has a cache evict what its process lacks, and what the oldest large write lacks, which needs `cost` bytes.
 fn reclaim(node: &mut Node, now: Instant, cost: u64) {
+    if node.capacity.budget.members.is_too_small() {
+        node.capacity.reclaim = Reclaim::default();
+        return;
+    }
     if node.databases().has_garbage() {
         // Deleted data that are still being freed make room.
         return;

@@ -39,6 +39,8 @@ pub(super) struct Writer<'a> {
     db: u8,
     /// Whether the commands go to the staging databases.
     pub(super) stages: bool,
+    /// [`BATCH_SIZE`], or less for a target with little memory.
+    pub(super) batch_size: usize,
 }
 
 struct Batch {
@@ -60,6 +62,7 @@ impl<'a> Writer<'a> {
             commands: Vec::new(),
             db: 0,
             stages: false,
+            batch_size: BATCH_SIZE,
         }
     }
 
@@ -82,7 +85,7 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) const fn is_full(&self) -> bool {
-        self.commands.len() >= BATCH_SIZE
+        self.commands.len() >= self.batch_size
     }
 
     /// Sends the next batch, which leads to `position`. It waits only if too many batches are unanswered.

@@ -25,7 +25,7 @@ pub use files::{create_unnamed, link_unnamed};
 pub(crate) use files::{drop_cached_pages, is_in_memory, shared_memory, sync_file_system};
 pub(crate) use procfs::{
     WatchedThread, boot_id, ignores_signal, machine_memory, machine_used, processor_us,
-    resident_bytes,
+    resident_bytes, resident_parts,
 };
 pub(crate) use sockets::{limit_unsent, write_and_end_segment};
 
