@@ -23,6 +23,7 @@ mod follower_leases;
 mod following;
 mod full_log;
 mod full_queues;
+mod full_node;
 mod full_shards;
 mod health;
 mod hot_keys;

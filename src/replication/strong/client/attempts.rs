@@ -2,6 +2,7 @@
 //! L14). Only the router of a cluster with shards decides that too, for the attempts that it has been handed.
 
 use super::{
+    postponed::ReadLimit,
     reads::{continue_listing, read_at_follower},
     session::{Attempt, Class, Outcome, Session},
     sessions::Sessions,
@@ -133,6 +134,9 @@ fn advance(
         }
         Attempt::Asked(_) if is_export(session) => session.on_confirmed(),
         Attempt::Asked(_) | Attempt::Listing(..) if budget.is_spent(lua) => return true,
+        Attempt::Asked(_) if log.allowance.read_work_max.is_some() => {
+            read_with_limit(session, turn, log, lua, budget)
+        }
         Attempt::Asked(_) => {
             reached(Hook::FollowerRead);
             read_at_follower(session, turn, None, lua, &log.limits);
@@ -171,6 +175,24 @@ fn advance(
         Attempt::Blocked | Attempt::Over(_) | Attempt::Routed | Attempt::Waiting => {}
     }
     false
+}
+
+/// Reads at a follower while reads have a limit of their own.
+#[cold]
+fn read_with_limit(
+    session: &mut Session,
+    turn: &mut Turn<'_>,
+    log: &RaftLog,
+    lua: &mut lua::Engine,
+    budget: &mut Budget,
+) {
+    let limit = ReadLimit::of(session, turn.now.mono, log);
+    if matches!(limit, ReadLimit::Wait) {
+        session.restart();
+    }
+    limit.apply(turn, |turn| _ = read_at_follower(session, turn, None, lua, &log.limits));
+    budget.add(&session.replies, 0);
+    limit.maybe_postpone(session, turn.now.mono);
 }
 
 /// Whether the whole proposal that starts at exactly this entry is committed, as far as the entries in memory show.

@@ -2,6 +2,7 @@
 //!
 //! This module owns no state. Every function that may close a client ends with `forget_closed`.
 
+use super::memory::passes;
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, UnixSocketOptions,
     accounts::{admission::HAS_SHARDS, is_local},
@@ -450,7 +451,7 @@ impl Node {
         table.begin_run(link);
         let (limits, client) = (*table.limits(), table.current());
         if let Input::Bytes(bytes) = input {
-            client.client_info.heard = now.mono;
+            (client.client_info.heard, client.client_info.last_read) = (now.mono, bytes.len());
             client.client_info.received += bytes.len() as u64;
             self.monitoring.stats.traffic.on_received(bytes.len());
         }
@@ -503,7 +504,9 @@ impl Node {
             (client.fresh && !planted(Mutant::HelloNotRead))
                 || (self.clients.table.takes_more(client)
                     // The writes that hold the clients may wait for this client's snapshot.
-                    && (!self.holds_clients() || self.strong.sessions.is_exporting(link)))
+                    && (!self.holds_clients()
+                        || self.strong.sessions.is_exporting(link)
+                        || passes(self, link)))
         })
     }
 
