@@ -223,21 +223,50 @@ fn the_library_finds_the_new_leader_without_a_sign_from_the_old_one() {
     }
 }
 
-/// The library subscribes at any replica when it has lost its master. Whenever a handshake ends before that is
-/// confirmed, it subscribes at the master too, and receives every message twice.
+fn await_next_leader(three: &mut Three) {
+    let first = three.nodes[0];
+    let has_moved = |it: &Cluster| it.leader_beside(first).is_some_and(|leader| leader != first);
+    assert!(three.cluster.advance_until(Millis(FAILOVER_MS), has_moved));
+}
+
+/// The library subscribes at any replica when it has lost its master, which takes a busy process some hundred
+/// milliseconds. Whenever a handshake ends before that is confirmed, it subscribes at the master too, and receives every
+/// message twice.
 #[test]
-fn a_subscription_during_the_election_is_confirmed_long_before_the_new_leader_closes() {
+fn a_slow_library_has_subscribed_at_a_follower_before_the_new_leader_closes() {
+    let restart = |three: &mut Three| {
+        three.cluster.shut_down(three.nodes[0]);
+        await_next_leader(three);
+        three.cluster.advance(Millis(20));
+    };
+    let faults: [&dyn Fn(&mut Three); 2] = [&|_| (), &restart];
+    for before_the_end in faults {
+        let mut three = start(true, true);
+        let mut followers = [1, 2].map(|node| Endpoint::connect(&mut three, V3, node));
+        run(&mut three, &mut followers, 50);
+        let clients = followers.map(|endpoint| endpoint.client);
+        let is_one_closed = |it: &Cluster| clients.iter().any(|client| it.is_closed(*client));
+        before_the_end(&mut three);
+        three.cluster.crash(three.nodes[0]);
+        assert!(!three.cluster.advance_until(Millis(550), is_one_closed));
+        for client in clients {
+            assert_eq!(say(&mut three, client, "SUBSCRIBE news"), "subscribe news :1");
+        }
+        assert!(!is_one_closed(&three.cluster));
+        assert!(three.cluster.advance_until(Millis(250), is_one_closed));
+    }
+}
+
+#[test]
+fn the_time_to_suspect_a_silent_leader_shortens_the_wait_to_close() {
     let mut three = start(true, true);
     let mut followers = [1, 2].map(|node| Endpoint::connect(&mut three, V3, node));
     run(&mut three, &mut followers, 50);
     let clients = followers.map(|endpoint| endpoint.client);
-    three.cluster.crash(three.nodes[0]);
-    clients.iter().for_each(|client| send(&mut three, *client, &["SUBSCRIBE news"]));
-    let are_confirmed = |it: &Cluster| clients.iter().all(|client| it.peek_received(*client) > 0);
+    three.isolate(0);
+    await_next_leader(&mut three);
     let is_one_closed = |it: &Cluster| clients.iter().any(|client| it.is_closed(*client));
-    assert!(three.cluster.advance_until(Millis(FAILOVER_MS), are_confirmed));
-    assert!(!three.cluster.advance_until(Millis(50), is_one_closed));
-    assert!(three.cluster.advance_until(Millis(100), is_one_closed));
+    assert!(three.cluster.advance_until(Millis(500), is_one_closed));
 }
 
 #[test]

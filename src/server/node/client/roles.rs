@@ -21,10 +21,14 @@ const COMPLETION_MAX: Millis = Millis(1000);
 /// How long a node that serves again waits for clients to ask for its role, if all nodes are masters. A monitor that
 /// polls keeps its connection that way.
 const RECHECK: Millis = Millis(1000);
-/// How long a new leader keeps the clients that take it for a replica. When the old leader goes, StackExchange.Redis
-/// subscribes at a follower, which confirms that after the election. If it reconnects here before it has that
-/// confirmation, it subscribes here too, and receives every message twice from then on.
+/// How long a new leader keeps the clients that take it for a replica. In an orderly restart, the old leader ends
+/// meanwhile.
 const PROMOTION_DELAY: Millis = Millis(100);
+/// How long it keeps them after the last sign of life of a member that is gone. StackExchange.Redis reacts to the loss
+/// of its master by subscribing at a follower. If it reconnects here before it has that confirmation, it subscribes
+/// here too, and receives every message twice from then on. Redis Sentinel keeps the two apart by needing this long,
+/// even if it suspects a failure as soon as this node does. The last sign of life can be two heartbeats before the end.
+const LOSS_DELAY: Millis = Millis(800);
 /// How long a former leader keeps its clients, which it still serves. Those that poll the role or listen to a Sentinel
 /// leave by themselves meanwhile, with a shorter pause than after a close.
 const DEMOTION_DELAY: Millis = Millis(3000);
@@ -123,6 +127,13 @@ impl Roles {
             };
             links.extend(table.iter().filter(|(_, client)| is_sent(client)).map(|(link, _)| link));
             self.outdate(now, links);
+        }
+    }
+
+    /// Reports when each member that is out of reach was last alive, if followers are replicas.
+    pub(crate) fn on_lost(&mut self, alive_at: impl Iterator<Item = Instant>) {
+        if let Some(until) = &mut self.recheck_until {
+            *until = alive_at.map(|at| at + LOSS_DELAY).fold(*until, Instant::max);
         }
     }
 

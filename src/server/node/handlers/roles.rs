@@ -17,6 +17,8 @@ pub(super) fn close_outdated(node: &mut Node, now: Now) {
     if !node.directory.followers_are_replicas {
         roles.on_serving(now.mono, master.is_some(), table);
     } else {
+        let lost = node.peers.iter().filter(|peer| !peer.links.is_live());
+        roles.on_lost(lost.map(|peer| peer.links.alive_at()));
         roles.on_leader(now.mono, (master, node.members.me()), node.sentinel.is_some(), table);
     }
     if roles.is_idle() {
