@@ -118,6 +118,7 @@ APPLICATIONS = [
     Application("Celery", "Celery", "jobs.py", "python3", is_queue=True, pops=1),
     Application("Sidekiq", "Sidekiq", "jobs.rb", "sidekiq", is_queue=True, pops=1),
     *in_java_and_php(""),
+    Application("StackExchange.Redis", "StackExchange.Redis", "Writer.cs", "dotnet", library="StackExchange.Redis"),
     Application("TLS", "Passwords and TLS", "writer.py", "python3"),
     Application("HAProxy", "HAProxy", "writer.py", "haproxy", is_proxied=True),
     Application("Celery-proxy", "Celery behind HAProxy", "jobs.py", "haproxy", is_queue=True, pops=1, is_proxied=True),
