@@ -45,6 +45,7 @@ pub(super) fn follow_verdicts(node: &mut Node, now: Now) {
     if std::mem::take(&mut members.needs_snapshot) && !planted(Mutant::ReplaysBeyondLimit) {
         give_up_replay(node);
     }
+    let members = &mut node.capacity.budget.members;
     if std::mem::take(&mut members.has_changed) {
         let until = now.mono + Millis(TRANSFER_TIMEOUTS * node.setup.timing.silence.0);
         members.leads_until = members.is_too_small().then(|| members.leads_until.unwrap_or(until));
