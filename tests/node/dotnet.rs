@@ -230,8 +230,8 @@ fn await_next_leader(three: &mut Three) {
 }
 
 /// The library subscribes at any replica when it has lost its master, which takes a busy process some hundred
-/// milliseconds. Whenever a handshake ends before that is confirmed, it subscribes at the master too, and receives every
-/// message twice.
+/// milliseconds. Whenever a handshake ends before that is confirmed, it subscribes at the master too, and receives
+/// every message twice.
 #[test]
 fn a_slow_library_has_subscribed_at_a_follower_before_the_new_leader_closes() {
     let restart = |three: &mut Three| {

@@ -2,11 +2,15 @@
 //!
 //! The member must stay while the cluster goes by its limit. It then misses writes, and returns too small for them,
 //! which must cost no key. After a flush it must catch up. `World::bounds` checks its memory after every turn.
+//! In between, other programs take its memory for a while, and the cache must neither grow nor shrink.
 
 use base::protocol::Protocol;
-use data::command::{
-    eviction::{Order, Policy},
-    parameters::Settings,
+use data::{
+    command::{
+        eviction::{Order, Policy},
+        parameters::Settings,
+    },
+    store::strong::StrongDb,
 };
 use node::{Measured, Node};
 
@@ -36,6 +40,8 @@ struct Run<'w, 'c> {
     /// The current limit of the member `small`, and that of the others.
     small_limit: u64,
     large_limit: u64,
+    /// What other programs leave for the member `small`.
+    left: u64,
 }
 
 /// Whether the cluster is one shard of at least three members that all run, with the rules for small members.
@@ -60,7 +66,7 @@ pub(super) fn is_possible(world: &World<'_>) -> bool {
 pub(super) fn run(world: &mut World<'_>, choice: usize, limit: u64) -> Result<(), Failure> {
     let members = Vec::from_iter(world.members().map(|(id, _)| id));
     let (small, large_limit) = (members[choice % members.len()], LARGE_TIMES * limit);
-    let run = &mut Run { world, members, small, small_limit: limit, large_limit };
+    let run = &mut Run { world, members, small, small_limit: limit, large_limit, left: u64::MAX };
     let fill = |tag| {
         let (write, grouping) = (LargeWrite::Set, Grouping::Pipeline);
         let (size, count) = (limit / VALUE_PART, VALUE_PART * 3 / 2);
@@ -73,6 +79,7 @@ pub(super) fn run(world: &mut World<'_>, choice: usize, limit: u64) -> Result<()
 
     run.small_limit = large_limit;
     run.wait("go by the raised limit", |node| data_max(node) > limit)?;
+    run.beside_neighbours(limit / 2, fill(3))?;
     run.world.end_incarnation(small, true);
     run.request(fill(1), "has a lower limit", |node| data_max(node) > limit)?;
     if run.others().any(|node| node.databases().resident_bytes().0 < limit) {
@@ -101,7 +108,27 @@ pub(super) fn run(world: &mut World<'_>, choice: usize, limit: u64) -> Result<()
     })
 }
 
+fn key_count(node: &Node) -> u64 {
+    StrongDb::new(DB).map_or(0, |db| node.tables().keys.counts(db).keys)
+}
+
 impl Run<'_, '_> {
+    /// Lets other programs leave the member `small` less than the data need, and sends writes that would add keys.
+    fn beside_neighbours(&mut self, left: u64, writes: Vec<u8>) -> Result<(), Failure> {
+        let nodes = self.members.iter().filter_map(|id| self.world.node(*id));
+        let Some(newest) = nodes.max_by_key(|node| node.tables().version()) else { return Ok(()) };
+        let (version, keys) = (newest.tables().version(), key_count(newest));
+        if self.world.node(self.small).is_none() || newest.databases().resident_bytes().0 < left {
+            return Ok(());
+        }
+        self.left = left;
+        self.wait("go by what other programs leave", |node| node.growth_max().is_some())?;
+        let keeps_keys = |node: &Node| node.tables().version() < version || key_count(node) == keys;
+        self.request(writes, "adds or evicts keys while other programs take memory", keeps_keys)?;
+        self.left = u64::MAX;
+        self.wait("notice that the other programs have gone", |node| node.growth_max().is_none())
+    }
+
     fn others(&self) -> impl Iterator<Item = &Node> {
         self.members.iter().filter(|id| **id != self.small).filter_map(|id| self.world.node(*id))
     }
@@ -114,13 +141,18 @@ impl Run<'_, '_> {
     /// Tells each member its limit, and lets a round trip pass.
     fn step(&mut self) -> Result<(), Failure> {
         for &id in &self.members {
-            let limit = if id == self.small { self.small_limit } else { self.large_limit };
+            let (limit, left) = if id == self.small {
+                (self.small_limit, self.left)
+            } else {
+                (self.large_limit, u64::MAX)
+            };
             let (now, host) = (self.world.now(id), &mut self.world.hosts[id]);
             let is_still = host.is_still();
             let Some(node) = host.node.as_mut().filter(|_| !is_still) else { continue };
             let policy = Policy { order: Some(Order::Random), volatile: false };
             let caches = "0".parse().expect("it stands for all strong databases");
             node.set_settings(Settings { policy, caches, ..*node.settings() });
+            node.handle_memory_left(left);
             let allowed_bytes = Some(limit);
             node.handle_measured(now, Measured { allowed_bytes, ..Measured::default() });
             self.world.turn(id);

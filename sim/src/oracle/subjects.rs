@@ -171,6 +171,9 @@ subjects! {
         "room",
         /// No node holds more data and buffers than its process may.
         "process memory",
+        /// A member with little memory, or beside other programs, makes no other evict keys, and catches up once the
+        /// data fit.
+        "small member",
     }
     "Backups, following and standbys" {
         /// A backup has every write that was acknowledged before it began.

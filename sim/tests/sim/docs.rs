@@ -17,6 +17,7 @@ const OF_BENCHMARKS: &[&str] = &[
     "fsync",
     "max-memory-databases",
     "megabytes",
+    "process-mib",
     "mib",
     "only",
     "quorate",

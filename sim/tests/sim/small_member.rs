@@ -20,6 +20,8 @@ fn the_bugs_in_the_rules_for_a_small_member_are_found() {
         (Mutant::IgnoresSmallestMember, "small member"),
         (Mutant::DropsFullMember, "small member"),
         (Mutant::GoesByTooSmallMember, "small member"),
+        (Mutant::IgnoresNeighbours, "small member"),
+        (Mutant::EvictsForNeighbours, "small member"),
         (Mutant::TooSmallMemberStays, "process memory"),
         (Mutant::ReplaysBeyondLimit, "process memory"),
     ] {

@@ -334,6 +334,10 @@ named! {
         TooSmallMemberStays => "too_small_member_stays",
         /// P7: a member replays the entries that it has missed, however large the data were meanwhile.
         ReplaysBeyondLimit => "replays_beyond_limit",
+        /// The data keep growing although other programs take the memory of a member.
+        IgnoresNeighbours => "ignores_neighbours",
+        /// A cache evicts keys because other programs take the memory of a member.
+        EvictsForNeighbours => "evicts_for_neighbours",
         /// P2: a large request is read although there is no memory for it.
         AdmitsEveryRequest => "admits_every_request",
         /// P3: keys keep changing however many old values the snapshots hold.

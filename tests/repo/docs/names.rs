@@ -18,12 +18,12 @@ use crate::{
 
 /// Flags and names that a page mentions without their program, as (page, whose they are, names).
 const OF_OTHERS: &[(&str, &str, &str)] = &[
-    ("develop/connecting", "HAProxy", "tcp-check"),
+    ("develop/connecting", "HAProxy", "check-ssl default-server tcp-check"),
     ("develop/sentinel-clients", "Celery", "--concurrency --prefetch-multiplier"),
     ("develop/sentinel-clients", "Celery", "--without-gossip --without-heartbeat --without-mingle"),
     ("evidence/failover", "Celery", "--without-gossip --without-heartbeat --without-mingle"),
     ("evidence/failover", "Redis Sentinel", "down-after-milliseconds failover-timeout"),
-    ("evidence/failover", "the benchmarks", "--fault redis-guarded"),
+    ("evidence/failover", "the benchmarks", "--fault --flags --only redis-guarded"),
     ("evidence/testing", "a model for embeddings", "all-mpnet-base-v2"),
     ("internals/development", "Cargo", "--profile --test --workspace aarch64-apple-darwin"),
     ("internals/simulator", "the simulator", "all-commands"),

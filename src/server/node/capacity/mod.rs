@@ -5,7 +5,14 @@
 
 use std::hash::{Hash, Hasher};
 
-use base::{proto::Args, shards::ShardState, slot::Slot, time::Instant};
+use base::{
+    probe::{Mutant, planted},
+    proto::Args,
+    record::Db,
+    shards::ShardState,
+    slot::Slot,
+    time::Instant,
+};
 use data::{
     command::{Spec, draining, eviction::Order, parameters::Settings},
     store::{Databases, RECORD_COST, strong::IndexLimits},
@@ -33,7 +40,6 @@ pub(crate) use eviction::{Cache, Candidate};
 pub(crate) use memory::counted;
 
 use crate::peers::Peers;
-use base::record::Db;
 use budget::{Budget, Watch};
 use disk::{Disk, room_kept};
 use eviction::Eviction;
@@ -294,7 +300,8 @@ impl Capacity {
     /// Returns the size at which the data stop growing because of other programs, if that is below their limit.
     #[inline]
     pub(crate) fn growth_max(&self, settings: &Settings) -> Option<u64> {
-        self.budget.neighbours.growth_max().filter(|size| *size < settings.data_limit())
+        let size = self.budget.neighbours.growth_max();
+        size.filter(|size| *size < settings.data_limit() && !planted(Mutant::IgnoresNeighbours))
     }
 
     /// Returns the size at which the data are full, for reports, or 0 if there is no limit.

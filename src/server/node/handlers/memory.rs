@@ -79,6 +79,12 @@ impl Node {
         self.capacity.budget.members.is_too_small()
     }
 
+    /// Returns the size at which the data stop growing, if other programs lower the memory of any member.
+    #[must_use]
+    pub fn growth_max(&self) -> Option<u64> {
+        self.capacity.budget.neighbours.growth_max()
+    }
+
     /// Returns the bytes of data and buffers that the node holds.
     #[must_use]
     pub fn memory_held(&self) -> u64 {
@@ -141,8 +147,9 @@ impl Node {
     pub(super) fn follow_data_limit(&mut self) {
         member_memory::judge(self);
         let data_max = self.capacity.budget.data_max();
-        self.setup.settings.process_data_max = data_max;
-        let lowest = data_max.min(self.capacity.budget.neighbours.growth_max().unwrap_or(u64::MAX));
+        let lowest = data_max.min(self.growth_max().unwrap_or(u64::MAX));
+        self.setup.settings.process_data_max =
+            if planted(Mutant::EvictsForNeighbours) { lowest } else { data_max };
         self.capacity.is_near_limit = counted(self.databases()) > lowest / 4 * 3 && lowest > 0;
     }
 }
@@ -286,8 +293,7 @@ impl Node {
 
 /// Whether keys may be evicted for a large write. They are not while it is other programs that take the memory.
 fn evicts_for_writes(node: &Node) -> bool {
-    has_candidates(node.databases(), node.settings())
-        && node.capacity.budget.neighbours.growth_max().is_none()
+    has_candidates(node.databases(), node.settings()) && node.growth_max().is_none()
 }
 
 /// Returns the bytes of data that may make way for one large write: what exceeds half of their limit.
