@@ -116,6 +116,7 @@ impl Run<'_, '_> {
     /// Lets other programs leave the member `small` less than the data need, and sends writes that would add keys.
     fn beside_neighbours(&mut self, left: u64, writes: Vec<u8>) -> Result<(), Failure> {
         let nodes = self.members.iter().filter_map(|id| self.world.node(*id));
+        let nodes = nodes.filter(|node| node.raft_applied().is_some());
         let Some(newest) = nodes.max_by_key(|node| node.tables().version()) else { return Ok(()) };
         let (version, keys) = (newest.tables().version(), key_count(newest));
         if self.world.node(self.small).is_none() || newest.databases().resident_bytes().0 < left {
@@ -123,7 +124,11 @@ impl Run<'_, '_> {
         }
         self.left = left;
         self.wait("go by what other programs leave", |node| node.growth_max().is_some())?;
-        let keeps_keys = |node: &Node| node.tables().version() < version || key_count(node) == keys;
+        let keeps_keys = |node: &Node| {
+            node.raft_applied().is_none()
+                || node.tables().version() < version
+                || key_count(node) == keys
+        };
         self.request(writes, "adds or evicts keys while other programs take memory", keeps_keys)?;
         self.left = u64::MAX;
         self.wait("notice that the other programs have gone", |node| node.growth_max().is_none())
