@@ -53,11 +53,18 @@ pub(crate) struct Ledger {
     pub(crate) clients: u64,
     /// Entries and records on their way to the disk or to other members.
     pub(crate) replication: u64,
+    /// The data that other members have, and this node is yet to get. It does not hold them, but keeps room for them.
+    pub(crate) incoming: u64,
 }
 
 impl Ledger {
     pub(crate) const fn total(&self) -> u64 {
         self.data + self.old_values + self.requests + self.replies + self.clients + self.replication
+    }
+
+    /// Returns the bytes of the data once this node has caught up.
+    const fn final_data(&self) -> u64 {
+        self.data + self.incoming
     }
 }
 
@@ -165,7 +172,9 @@ impl Budget {
     /// Handles a measurement of the process. The ledger must be current. `counted` is the size of the data as it is
     /// compared with their limit.
     pub(crate) fn on_resident(&mut self, now: Instant, resident: u64, counted: u64) {
-        let latest = resident.saturating_sub(self.ledger.total());
+        // The incoming data will reuse what is still resident of the keys that they replace.
+        let latest = resident.saturating_sub(self.ledger.total() + self.ledger.incoming);
+        let (data, counted) = (self.ledger.final_data(), counted + self.ledger.incoming);
         let unlisted = self.unlisted.get_or_insert(Unlisted { latest, lows: [0; 2], since: now });
         let is_new_period = unlisted.since + SETTLING <= now;
         if is_new_period {
@@ -173,8 +182,8 @@ impl Budget {
         }
         (unlisted.latest, unlisted.lows[1]) = (latest, unlisted.lows[1].min(latest));
 
-        let (at_rest, reserve) = (self.ledger.data + self.settled(), self.limit / RESERVE_PART);
-        if self.ledger.data + latest + reserve <= self.limit || latest <= self.unlisted_min() {
+        let (at_rest, reserve) = (data + self.settled(), self.limit / RESERVE_PART);
+        if data + latest + reserve <= self.limit || latest <= self.unlisted_min() {
             self.ceiling = None;
         } else if at_rest + reserve <= self.limit || self.settled() == self.unlisted_min() {
             // This may be a passing peak.
@@ -232,14 +241,14 @@ impl Budget {
 
     /// Returns the bytes that this node has for everything but the data.
     fn room(&self) -> u64 {
-        self.left().room_beside(self.ledger.data).max(self.limit / ROOM_MIN_PART)
+        self.left().room_beside(self.ledger.final_data()).max(self.limit / ROOM_MIN_PART)
     }
 
     /// Like [`Budget::room`], for the member that has least.
     fn smallest_room(&self) -> u64 {
         self.members
             .reports()
-            .map(|it| it.room_beside(self.ledger.data))
+            .map(|it| it.room_beside(self.ledger.final_data()))
             .fold(self.room(), u64::min)
     }
 
@@ -386,6 +395,15 @@ mod tests {
     fn the_data_get_most_of_the_limit() {
         let shares = [64, 512, 1024, 5120].map(|mib| budget(mib, 0).data_max() / MIB);
         assert_eq!(shares, [37, 378, 848, 4432]);
+    }
+
+    #[test]
+    fn a_member_that_catches_up_keeps_room_for_the_data_and_does_not_limit_them() {
+        let (full, loading) = (&mut budget(128, 70), &mut budget(128, 5));
+        loading.ledger.incoming = 65 * MIB;
+        measure(full, 0..10, 105);
+        measure(loading, 0..10, 105);
+        assert_eq!((loading.room(), loading.report()), (7 * MIB, full.report()));
     }
 
     #[test]

@@ -239,6 +239,7 @@ impl Node {
         let unwritten = outboxes + self.links.unsent_size() + self.group_commit.gathered();
         let table = &self.clients.table;
         let buffers = table.unshared().saturating_sub(table.unfilled_input());
+        let cluster_bytes = self.capacity.budget.members.cluster_bytes();
         Ledger {
             data: values + tombstones,
             old_values: self.tables.overhead() as u64,
@@ -246,6 +247,7 @@ impl Node {
             replies: self.strong.replies_size() as u64,
             clients: (buffers + self.strong.sessions.stalled_size()) as u64,
             replication: self.strong.log().entries_size() + unwritten as u64,
+            incoming: cluster_bytes.saturating_sub(counted(self.databases())),
         }
     }
 
