@@ -329,7 +329,7 @@ impl Progress {
     fn has_room_after_dropped(&mut self, log: &Log, window: u64) -> bool {
         let (last, is_stuck) = (self.next.previous(), self.stuck.0.1 > STUCK_HEARTBEATS);
         self.unmeasured.take_if(|(index, _)| *index <= self.matched);
-        let (_, size) = *self.unmeasured.get_or_insert((last, log.size_up_to(last)));
+        let (_, size) = *self.unmeasured.get_or_insert_with(|| (last, log.size_up_to(last)));
         log.size_up_to(last).saturating_sub(size) <= window / 2 || (is_stuck && last < self.needed)
     }
 }

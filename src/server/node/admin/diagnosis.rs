@@ -33,7 +33,7 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
     // A node that is too small has no links, and the advice for what follows from that would mislead.
     let is_apart = node.capacity.budget.members.is_too_small();
-    let stuck = divergence(node).or(stuck.filter(|_| !is_apart));
+    let stuck = divergence(node).or_else(|| stuck.filter(|_| !is_apart));
     let clock = node.replica.wall_clock.is_wrong().then(|| {
         let until = "until it is set right, this node avoids leading";
         let weaker = for_weaker_keys(node, " and refuses writes to the weaker databases");

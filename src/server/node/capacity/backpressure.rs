@@ -37,7 +37,7 @@ impl Backpressure {
             && span >= PAUSE_MIN
         {
             // A pause is never extended, or the large requests of other members could keep this node's out.
-            self.paused_until.get_or_insert(now + span.min(PAUSE_MAX));
+            self.paused_until.get_or_insert_with(|| now + span.min(PAUSE_MAX));
         }
         if self.pause_end().is_none_or(|end| end <= now) {
             self.paused_until = None;
@@ -72,7 +72,7 @@ pub(crate) struct Waits {
 
 impl Waits {
     pub(crate) fn update(&mut self, now: Instant, cause: Option<Cause>) {
-        self.since = cause.and(self.since.or(Some(now)));
+        self.since = cause.map(|_| self.since.unwrap_or(now));
         if let Some((cause, since)) = cause.zip(self.since)
             && since + WAIT_MIN <= now
         {

@@ -188,9 +188,8 @@ fn is_writing(Client { connection, .. }: &Client) -> bool {
     };
     let called = resp::command_name(connection.tail.pending()).and_then(Spec::named);
     let writes = |called: &Spec| (called.may_write || called.runs_script()) && may_call(called);
-    called.map_or(connection.multi.is_open(), |called| {
-        writes(called) || connection.multi.size() > connection.missing()
-    })
+    let Some(called) = called else { return connection.multi.is_open() };
+    writes(called) || connection.multi.size() > connection.missing()
 }
 
 fn is_silent(client: &Client, now: Instant, timing: &Timing) -> bool {

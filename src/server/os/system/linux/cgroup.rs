@@ -90,7 +90,7 @@ fn read_limit(path: &Path, name: Option<&str>) -> Result<Option<u64>, String> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error.to_string()),
     };
-    let value = name.map_or(Some(text.trim()), |name| entry(&text, name));
+    let value = name.map_or_else(|| Some(text.trim()), |name| entry(&text, name));
     let Some(value) = value.filter(|value| *value != "max") else { return Ok(None) };
     match value.parse() {
         Ok(limit @ LIMIT_MIN..) => Ok(Some(limit)),
