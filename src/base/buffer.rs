@@ -34,6 +34,13 @@ const ANNOUNCED_PER_RECEIVED: usize = 16;
 /// A byte vector that stores up to the size of a typical key inline, without an allocation.
 pub type ShortBytes = smallvec::SmallVec<[u8; 32]>;
 
+/// Frees the capacity that a peer's buffer keeps for reuse, unless it is small or in use.
+pub fn free_spare(bytes: &mut Vec<u8>) {
+    if bytes.capacity() > KEPT_WHEN_DRAINED.max(4 * bytes.len()) {
+        *bytes = bytes.as_slice().into();
+    }
+}
+
 /// A read-only suffix of a shared allocation. To change the bytes, a holder must copy them.
 #[derive(Clone, Debug, Hash)]
 pub struct Shared {
@@ -237,6 +244,20 @@ impl OutBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_large_buffer_that_is_mostly_unused_loses_its_capacity() {
+        let capacity_after = |len, capacity| {
+            let mut bytes = Vec::with_capacity(capacity);
+            bytes.resize(len, 7);
+            free_spare(&mut bytes);
+            assert_eq!(bytes, vec![7; len]);
+            bytes.capacity()
+        };
+        assert_eq!(capacity_after(10, KEPT_FOR_PEER), 10);
+        assert_eq!(capacity_after(KEPT_FOR_PEER / 4, KEPT_FOR_PEER), KEPT_FOR_PEER);
+        assert_eq!(capacity_after(0, KEPT_WHEN_DRAINED), KEPT_WHEN_DRAINED);
+    }
 
     #[test]
     fn many_bytes_are_moved_behind_a_few_with_or_without_room() {

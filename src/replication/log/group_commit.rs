@@ -13,6 +13,7 @@
 use std::hash::{Hash, Hasher};
 
 use base::{
+    buffer::free_spare,
     probe::{Hook, Mutant, claims, planted, reached},
     record::{Db, NodeId, Version},
 };
@@ -321,6 +322,11 @@ impl GroupCommit {
     /// Returns the size of the open batch in bytes.
     pub const fn gathered(&self) -> usize {
         self.bytes.len()
+    }
+
+    /// Frees the capacity that the open batch has from an earlier one.
+    pub fn free_spare(&mut self) {
+        free_spare(&mut self.bytes);
     }
 
     /// Bytes logged in this incarnation.

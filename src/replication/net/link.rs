@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use crate::frame_error::FrameError;
 use base::{
-    buffer::OutBuf,
+    buffer::{OutBuf, free_spare},
     silence::Silence,
     time::{Instant, Millis},
 };
@@ -96,6 +96,12 @@ impl Link {
             }
             _ => bytes[read..].to_vec(),
         };
+    }
+
+    /// Frees the capacity that the buffers keep for reuse.
+    pub fn free_spare(&mut self) {
+        free_spare(&mut self.partial);
+        free_spare(self.output.tail());
     }
 
     /// Number of bytes received of a message that is not complete yet.

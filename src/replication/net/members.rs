@@ -113,6 +113,11 @@ impl Links {
         self.table.iter().map(|(_, open)| open.link.unsent().len()).sum()
     }
 
+    /// See [`Link::free_spare`].
+    pub fn free_spare(&mut self) {
+        self.table.iter_mut().for_each(|(_, open)| open.link.free_spare());
+    }
+
     #[inline]
     pub fn send(&mut self, id: LinkId, frame: &Frame<'_>) {
         if let Some(open) = self.table.get_mut(id) {

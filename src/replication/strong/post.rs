@@ -4,7 +4,11 @@
 use std::collections::BTreeMap;
 
 use crate::message::Message;
-use base::{buffer::make_room, limits::RequestLimits, record::NodeId};
+use base::{
+    buffer::{free_spare, make_room},
+    limits::RequestLimits,
+    record::NodeId,
+};
 use net::wire::{FRAME_HEAD, Frame};
 
 /// Maximum message bytes in one frame: what a slow link carries well within a heartbeat.
@@ -79,6 +83,11 @@ impl Post {
             frames.clear();
             frames.shrink_to(KEPT_SIZE_MAX);
         }
+    }
+
+    /// Frees the capacity that the buffers keep for reuse.
+    pub fn free_spare(&mut self) {
+        self.frames.values_mut().chain([&mut self.encoded]).for_each(free_spare);
     }
 
     /// Counts bytes received from a member. Returns true each time they add up to a full frame.

@@ -56,6 +56,11 @@ impl OldValues {
         self.keeps_undo.then_some(&mut self.undo)
     }
 
+    /// Frees the capacity that the undo log keeps for reuse.
+    pub fn free_spare(&mut self) {
+        self.undo.free_spare();
+    }
+
     /// Drops the undo before position `until`.
     #[inline]
     pub(super) fn forget_undo(&mut self, keys: &mut Keys, until: u64) {

@@ -12,7 +12,7 @@ use super::{
     whole::SharedValue,
 };
 use base::{
-    buffer::{KEPT_FOR_PEER, OutBuf},
+    buffer::{KEPT_FOR_PEER, OutBuf, free_spare},
     record::{
         Version,
         fields::{Body, Fields},
@@ -242,6 +242,10 @@ impl Undo {
         if was_large && self.steps.len() <= self.steps.capacity() / SPARSE_PART {
             self.shrink();
         }
+    }
+
+    pub(super) fn free_spare(&mut self) {
+        free_spare(self.steps.tail());
     }
 
     /// Frees the capacity that a large request has left behind. A busy leader always has some steps, so it is not

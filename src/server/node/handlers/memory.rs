@@ -44,6 +44,9 @@ impl Node {
             self.capacity.budget.on_resident(now.mono, resident_bytes, counted);
             self.capacity.watch.is_on = true;
             self.capacity.loads.resident = resident_bytes;
+            if !self.capacity.budget.is_ample() {
+                free_spare_buffers(self);
+            }
         }
     }
 
@@ -291,6 +294,14 @@ impl Node {
             self.forget_closed();
         }
     }
+}
+
+/// Frees what the buffers of replication keep for reuse. That is up to 2 MiB each, which the ledger does not count.
+fn free_spare_buffers(node: &mut Node) {
+    node.links.free_spare();
+    node.strong.replicator.post.free_spare();
+    node.group_commit.free_spare();
+    node.tables.old_values.free_spare();
 }
 
 /// Whether keys may be evicted for a large write. They are not while it is other programs that take the memory.
