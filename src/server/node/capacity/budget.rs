@@ -343,9 +343,11 @@ impl Budget {
         self.is_short() && self.ledger.clients > self.client_share() as u64
     }
 
-    /// Whether the buffers have used up the room, and reach into the margin.
+    /// Whether the buffers have used up the room and reach into the margin, or the process has taken half of that.
     pub(crate) fn is_overdrawn(&self) -> bool {
-        self.ledger.total() - self.ledger.data > self.room() + self.report().margin() / 4
+        let (total, margin) = (self.ledger.total(), self.report().margin());
+        let resident = total + self.ledger.incoming + self.unlisted.map_or(0, |it| it.latest);
+        total - self.ledger.data > self.room() + margin / 4 || resident + margin / 2 > self.limit
     }
 
     /// Whether so much is free that the next measurement comes in time to notice a shortage.
@@ -404,6 +406,17 @@ mod tests {
         measure(full, 0..10, 105);
         measure(loading, 0..10, 105);
         assert_eq!((loading.room(), loading.report()), (7 * MIB, full.report()));
+    }
+
+    #[test]
+    fn buffers_that_fit_the_room_are_too_many_if_the_process_takes_more_than_planned() {
+        let is_overdrawn = |resident| {
+            let budget = &mut budget(128, 59);
+            budget.ledger.clients = 20 * MIB;
+            measure(budget, 0..1, resident);
+            budget.is_overdrawn()
+        };
+        assert_eq!([120, 121].map(is_overdrawn), [false, true]);
     }
 
     #[test]
