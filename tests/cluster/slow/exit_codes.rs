@@ -70,6 +70,15 @@ fn an_import_or_restore_fails_if_the_leader_evicts_its_keys() {
 }
 
 #[test]
+fn evictions_are_noticed_through_a_follower_that_behaves_like_redis() {
+    let flags = [&CACHE[..], &["--like-redis"]].concat();
+    let (source, target) = (Nodes::start(1), Nodes::start_with(3, &flags));
+    fill(&source, "k", 5000, "");
+    let follower = format!("127.0.0.1:{}", target.ports[(target.leader() + 1) % 3]);
+    expect_evictions(&["import", &address(&source), "--to", &follower], 5000, &target);
+}
+
+#[test]
 fn a_resumed_run_reports_the_keys_that_the_interrupted_one_lost() {
     let source = Nodes::start(1);
     // Keys that expire don't serve as the sample by which a resumed run recognises its cluster.
@@ -93,7 +102,7 @@ fn a_resumed_run_reports_the_keys_that_the_interrupted_one_lost() {
         let (mut client, to) = (target.client(0), address(&target));
         assert_eq!(client.ask("ACL SETUSER some on >word +@all ~k*"), "OK");
         let refused = quorate(&[command, file, "--to", &format!("redis://some:word@{to}")]);
-        expect_refusal(&refused, 1, &["database 3, key last: NOPERM"]);
+        expect_refusal(&refused, 1, &["database 3, key last: NOPERM", "has evicted"]);
         assert_eq!(
             client.ask(&format!("CONFIG SET maxmemory 1gb maxmemory-policy {policy}")),
             "OK"

@@ -71,7 +71,7 @@ impl EvictionCheck {
         let node = pipeline.node.clone();
         let options = options.for_target(&node)?.required(false).with_timeout(Some(TIMEOUT));
         let others = match pipeline.run(|connection| Ok(connection.server.clone()))?.as_deref() {
-            Some("redis" | "valkey") => Some(Vec::new()),
+            Some("redis" | "valkey") if !is_quorate(pipeline)? => Some(Vec::new()),
             Some(_) => pipeline.run(|connection| other_nodes(connection, &node))?,
             // quorate and all supported versions of Redis name themselves in their reply to HELLO.
             None => return Ok(None),
@@ -131,6 +131,13 @@ impl EvictionCheck {
             break;
         }
         Ok(evicted)
+    }
+
+    /// Returns how many keys the nodes report to have evicted since the first write, whoever wrote those keys.
+    pub(super) fn count_all(&self, pipeline: &mut Pipeline) -> u64 {
+        let states = self.before.iter().zip(self.states(pipeline).unwrap_or_default());
+        let both = states.filter_map(|(before, after)| before.as_ref().zip(after));
+        both.map(|(before, after)| after.evicted_keys.saturating_sub(before.evicted_keys)).sum()
     }
 
     /// Returns the state of each node, or `None` for a node that does not tell.
@@ -196,6 +203,11 @@ impl NodeState {
             is_evicting: may_evict && number("used_memory")? > limit,
         })
     }
+}
+
+/// Whether a server that calls itself Redis is a node of quorate.
+fn is_quorate(pipeline: &mut Pipeline) -> Result<bool, Failure> {
+    Ok(pipeline.call(&[b"INFO", b"server"])?.info_field("quorate_version").is_some())
 }
 
 /// Returns the other nodes of all shards, or `None` if the server does not list them.

@@ -298,6 +298,10 @@ impl Loader {
                  command again{how}"
             )));
         }
+        let evicted = self.eviction_check.as_ref().map_or(0, |it| it.count_all(&mut self.pipeline));
+        if evicted > 0 {
+            warn(format_args!("{} has evicted {} during this run", self.to, keys(evicted)));
+        }
         read?;
         let list = self.pipeline.refusals.join("\n");
         Err(Failure::Remote(format!(
@@ -314,8 +318,9 @@ impl Loader {
             return Ok(());
         }
         Err(Failure::Remote(format!(
-            "{} lacks {} that it had accepted: they were evicted, unless a client has deleted them. Raise max-memory, \
-             and run the command again. The first of them:\n{}",
+            "{} lacks {} that it had accepted: they were evicted, unless a client has deleted them. Raise max-memory \
+             or the memory of the nodes, until data_limit in INFO holds the data, and run the command again. The \
+             first of them:\n{}",
             self.to,
             keys(count),
             examples.join("\n")
