@@ -208,13 +208,29 @@ fn a_cache_shrinks_once_the_limits_of_a_majority_have_fallen() {
 }
 
 #[test]
+fn a_full_cluster_names_its_smallest_member_even_while_that_is_down() {
+    let (mut members, [leader, _, small]) = Members::three("noeviction");
+    members.set_limit(small, SMALL);
+    assert!(members.write(leader, 0..140) < 140);
+    members.stage.kill(small);
+    members.run(15_000);
+    let problems = members.problems(leader).join("\n");
+    assert!(
+        problems.contains(&format!("max-process-memory at localhost:900{small}")),
+        "{problems}"
+    );
+}
+
+#[test]
 fn lowering_a_second_limit_ends_the_outage_when_a_large_member_is_lost() {
     let (mut members, [leader, other, small]) = Members::three("allkeys-lru");
     assert_eq!(members.write(leader, 0..140), 140);
     members.set_limit(small, SMALL);
     members.stage.kill(leader);
     members.run(3000);
-    assert!(members.problems(other).iter().any(|it| it.starts_with("member_too_small")));
+    let problems = members.problems(other).join("\n");
+    assert!(problems.contains("member_too_small"), "{problems}");
+    assert!(problems.contains(&format!("start localhost:900{leader}, or check")), "{problems}");
     assert!(!members.is_ready(other));
     members.set_limit(other, SMALL);
     members.run(3000);

@@ -297,6 +297,9 @@ fn digest_problem(node: &Node) -> Option<(Kind, String)> {
 fn member_problem(node: &Node) -> Option<(Kind, String)> {
     let down = names_of(node, |peer| !peer.links.is_live());
     let members = &node.capacity.budget.members;
+    let stopped = names_of(node, |peer| {
+        !peer.links.is_live() && members.limit_if_too_small(peer.id).is_none()
+    });
     if node.capacity.disk.is_cut_off || members.is_too_small() {
         None
     } else if node.peers.service == Service::Relayed && down.is_empty() {
@@ -306,16 +309,15 @@ fn member_problem(node: &Node) -> Option<(Kind, String)> {
         let why = Refusal::of(&node.cluster, "this node does not vote");
         let advice = if down.is_empty() {
             "wait".to_owned()
+        } else if stopped.is_empty() {
+            format!("give {down} more memory")
         } else {
-            format!("start {down}, or check the network")
+            format!("start {stopped}, or check the network")
         };
         let weaker = for_weaker_keys(node, ", except in the eventual database");
         Some((Kind::NoMajority, format!("{why}; requests are refused here{weaker}; {advice}")))
     } else {
-        let down = names_of(node, |peer| {
-            !peer.links.is_live() && members.limit_if_too_small(peer.id).is_none()
-        });
-        let mut text = format!("can't reach {down}; start what is down, or check the network");
+        let mut text = format!("can't reach {stopped}; start what is down, or check the network");
         for peer in node.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
             text += &format!(
                 "; {} ran an earlier release when last heard: upgrade it",
@@ -323,7 +325,7 @@ fn member_problem(node: &Node) -> Option<(Kind, String)> {
             );
         }
         text.extend(outage_warning(node).map(|warning| format!("; {warning}")));
-        (!down.is_empty()).then_some((Kind::MemberDown, text))
+        (!stopped.is_empty()).then_some((Kind::MemberDown, text))
     }
 }
 
@@ -360,11 +362,7 @@ fn disk_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
 fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
     let (databases, settings) = (node.databases(), &node.setup.settings);
     let (counted, limit) = (capacity::counted(databases), settings.data_limit());
-    let name = if limit == settings.memory_max {
-        "max-memory"
-    } else {
-        "their share of max-process-memory"
-    };
+    let name = member_memory::name_of_data_limit(node);
     let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
     if let Some(growth_max) = node.capacity.growth_max(&of_strong(databases, settings))
         && is_near(counted, growth_max)

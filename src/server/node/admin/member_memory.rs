@@ -30,6 +30,16 @@ pub(super) fn peer_problem(node: &Node) -> Option<(Kind, String)> {
     })
 }
 
+/// Returns what limits the data, and at which member if that is another one.
+pub(super) fn name_of_data_limit(node: &Node) -> String {
+    let share = "their share of max-process-memory";
+    match node.capacity.budget.smallest_peer() {
+        _ if node.settings().data_limit() == node.settings().memory_max => "max-memory".to_owned(),
+        Some(peer) => format!("{share} at {}", node.members.name(peer)),
+        None => share.to_owned(),
+    }
+}
+
 impl Usage {
     /// Returns why a node whose process has this limit must not join the sender's cluster, if it must not.
     #[must_use]

@@ -6,6 +6,7 @@
 
 use base::{
     probe::{Mutant, planted},
+    record::NodeId,
     time::{Instant, Millis},
 };
 use strong::Allowance;
@@ -239,6 +240,12 @@ impl Budget {
         if self.limit == 0 { 0 } else { of_peers.fold(self.report().data_max(), u64::min) }
     }
 
+    /// Returns the member that sets [`Budget::data_max`], unless that is this node.
+    pub(crate) fn smallest_peer(&self) -> Option<NodeId> {
+        let (peer, size) = self.members.smallest()?;
+        (self.limit > 0 && size < self.report().data_max()).then_some(peer)
+    }
+
     /// Returns the bytes that this node has for everything but the data.
     fn room(&self) -> u64 {
         self.left().room_beside(self.ledger.final_data()).max(self.limit / ROOM_MIN_PART)
@@ -376,7 +383,7 @@ impl Budget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{members::Votes, record::NodeId};
+    use base::members::Votes;
 
     const MIB: u64 = 1 << 20;
 

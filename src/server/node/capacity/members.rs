@@ -165,6 +165,12 @@ impl MemberMemory {
         self.counted().map(|peer| peer.report)
     }
 
+    /// Returns the one of them that holds least, and the bytes of data that it holds.
+    pub(super) fn smallest(&self) -> Option<(NodeId, u64)> {
+        let counted = self.peers.iter().filter(|(_, peer)| !peer.verdict.is_too_small);
+        counted.map(|(id, peer)| (*id, peer.report.data_max())).min_by_key(|(_, size)| *size)
+    }
+
     /// Returns the bytes that those of them which are in reach have free.
     pub(super) fn free(&self) -> impl Iterator<Item = u64> {
         self.counted().filter_map(|peer| peer.free)
