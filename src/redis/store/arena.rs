@@ -17,8 +17,8 @@ const STEP: usize = 8;
 /// Maximum size of a record in a pool. Limited because each size class in use may leave most of a chunk empty.
 pub(super) const CELL_SIZE_MAX: usize = 2048;
 const OFFSET_BITS: u32 = 16;
-/// The largest size that the global allocator packs without gaps: chunks of 1 MiB use 8 % more memory.
-const CHUNK_SIZE: usize = STEP << OFFSET_BITS;
+/// The global allocator adds a header to a chunk, and rounds up to 64 KiB. So a chunk leaves a page for that header.
+const CHUNK_SIZE: usize = (STEP << OFFSET_BITS) - 4096;
 /// Maximum number of holes in one pool. Large enough that values which change size rarely cause other records to move.
 const HOLES_MAX: usize = 64;
 
