@@ -78,14 +78,14 @@ pub(super) fn create_oversized_index(world: &mut World<'_>) -> Result<(), Failur
     lift_limits(world)
 }
 
-/// Checks what follows if the index has failed at the node `id`, while another member has it.
+/// Checks what follows if the index has failed at the node `id`, while another member that votes has it.
 fn check_lone_failure(world: &mut World<'_>, id: usize) -> Result<(), Failure> {
     wait_for(world, "indexes are still being built", |world| {
         Ok(members(world).into_iter().all(|(_, node)| !node.tables().indexes.is_behind()))
     })?;
     let has_failed = |world: &World<'_>| index_at(world, id).is_some_and(LocalIndex::is_missing);
     let has_index = |world: &World<'_>, other: usize| {
-        world.node(other).is_some_and(|node| node.tables().indexes.are_built())
+        world.node(other).is_some_and(|node| node.votes() && node.tables().indexes.are_built())
             && index_at(world, other).is_some()
     };
     let is_elsewhere = members(world)

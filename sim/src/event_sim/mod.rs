@@ -494,7 +494,8 @@ impl<'c> World<'c> {
             incarnation: host.incarnation,
             lacks_switch: !host.has_lost()
                 && host.node.as_ref().is_some_and(|node| !node.claims().has_switched_databases()),
-            has_follower_leases: self.case.config.has_follower_leases(id, host.incarnation),
+            // In this simulator a node keeps its first lease through restarts.
+            has_follower_leases: self.case.config.has_follower_leases(id, 0),
             has_led: self.passed[id][Hook::Elected as usize] > 0,
             leads: host.node.as_ref().is_some_and(|node| node.raft().leads().is_some()),
             led: host.node.as_ref().and_then(|node| {
