@@ -350,7 +350,9 @@ impl Leader {
 
     /// Whether the connected members are a quorum.
     pub(crate) fn reaches_quorum(&self, local: &Local) -> bool {
-        self.is_quorum(local, self.tally(local, true, |peer| local.connected.contains(peer.id)))
+        let is_connected = |peer: &Progress| local.connected.contains(peer.id);
+        let is_alone = self.peers.is_empty() && local.promise.data_loss == DataLoss::None;
+        is_alone || self.is_quorum(local, self.tally(local, true, is_connected))
     }
 
     pub(crate) fn next_timer(&self) -> Instant {

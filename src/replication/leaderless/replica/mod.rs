@@ -473,7 +473,7 @@ impl Replica {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn refuses(&self, from: NodeId, db: Db, key: &[u8], version: Version) -> bool {
         let is_absent = || self.store.get(db, key).is_none();
         match self.horizon.takes(db, version, from) {

@@ -11,6 +11,7 @@ use crate::{
 use base::proto::Args;
 
 /// Publishes an event of the class of hashes. `fields` is read only if a subkey channel is enabled.
+#[inline(always)]
 pub(super) fn notify<'a>(
     tx: &mut Tx<'_>,
     event: &str,

@@ -49,6 +49,7 @@ impl Time {
         if self.is_relative { wall_ms } else { 0 }
     }
 
+    #[inline(always)]
     fn of_option(option: &[u8]) -> Option<Self> {
         let all = [
             ("ex", Self::SECONDS),
