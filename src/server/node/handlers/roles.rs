@@ -9,8 +9,10 @@ use data::store::strong::Standing;
 /// Closes the clients whose view of this node's role is outdated.
 pub(super) fn close_outdated(node: &mut Node, now: Now) {
     let log = node.strong.log();
+    // A former leader must not keep its clients for as long as it needs to catch up.
+    let is_replica = node.directory.followers_are_replicas && node.raft().leads().is_none();
     let is_established = log.is_serving()
-        && log.committed().term == node.raft().term()
+        && (is_replica || log.committed().term == node.raft().term())
         && node.standing() == Standing::Open;
     let master = master_of_main_port(node, now.mono).filter(|_| is_established);
     let Clients { roles, table, .. } = &mut node.clients;
