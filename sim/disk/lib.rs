@@ -45,6 +45,10 @@ pub struct MemoryDisk {
     misdirected: Vec<(u64, usize, Vec<u8>)>,
     /// Whether the last misdirected write replaced an earlier write of the same length (its "twin").
     on_twin: bool,
+    /// The sectors that can't be read: inode and sector number.
+    bad_sectors: BTreeSet<(u64, usize)>,
+    /// The limit on the sizes of all files that have a name.
+    capacity: Option<usize>,
     /// The time that written files get.
     now_ms: u64,
 }
@@ -245,6 +249,27 @@ impl MemoryDisk {
         self.files.insert(file, inode);
     }
 
+    /// Makes the sector of a file that contains `offset` unreadable.
+    pub fn spoil_sector(&mut self, name: &str, offset: usize) {
+        self.bad_sectors.extend(self.names.get(name).map(|file| (*file, offset / SECTOR_SIZE)));
+    }
+
+    /// Leaves room for `free` more bytes than the files have now.
+    pub fn set_free_space(&mut self, free: usize) {
+        self.capacity = Some(self.used().saturating_add(free));
+    }
+
+    fn used(&self) -> usize {
+        self.names.values().filter_map(|file| self.files.get(file)).map(|it| it.cache.len()).sum()
+    }
+
+    fn has_room_up_to(&self, file: MemoryFile, end: usize) -> bool {
+        self.capacity.is_none_or(|capacity| {
+            let size = self.files.get(&file.0).map_or(0, |inode| inode.cache.len());
+            self.used() + end.saturating_sub(size) <= capacity
+        })
+    }
+
     const fn fresh(&mut self) -> u64 {
         self.next_file += 1;
         self.next_file
@@ -261,7 +286,7 @@ impl MemoryDisk {
                 Ok(())
             }
             Some(InjectedFault::Full(at)) if self.changes >= at && action == "create" => {
-                Err(DiskError { full: true, ..failure(action, &file.to_string(), "no space left") })
+                Err(no_space(action, file))
             }
             _ => Ok(()),
         }
@@ -420,10 +445,18 @@ impl Disk for MemoryDisk {
         let bytes = self.inode(*file)?.cache.get(offset..).unwrap_or_default();
         let size = bytes.len().min(into.len());
         into.split_at_mut(size).0.copy_from_slice(bytes.split_at(size).0);
+        let sectors = (file.0, offset / SECTOR_SIZE)
+            ..(file.0, offset.saturating_add(size).div_ceil(SECTOR_SIZE));
+        if size > 0 && self.bad_sectors.range(sectors).next().is_some() {
+            return Err(failure(DiskError::UNREADABLE, &file.0.to_string(), "input/output error"));
+        }
         Ok(size)
     }
 
     fn write(&mut self, file: &MemoryFile, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        if !self.has_room_up_to(*file, offset as usize + bytes.len()) {
+            return Err(no_space("write", file.0));
+        }
         let before = self.changes;
         let changed = self.change("write", file.0);
         let full = matches!(self.injected, Some(InjectedFault::Full(at)) if self.changes >= at);
@@ -442,8 +475,7 @@ impl Disk for MemoryDisk {
         }
         changed?;
         if full {
-            let error = failure("write", &file.0.to_string(), "no space left");
-            return Err(DiskError { full: true, ..error });
+            return Err(no_space("write", file.0));
         }
         Ok(())
     }
@@ -504,6 +536,10 @@ fn apply(names: &mut BTreeMap<String, u64>, change: &Rename) {
             None => names.remove(name),
         };
     }
+}
+
+fn no_space(action: &'static str, file: impl Display) -> DiskError {
+    DiskError { full: true, ..failure(action, &file.to_string(), "no space left") }
 }
 
 fn failure(action: &'static str, file: &str, reason: &str) -> DiskError {

@@ -3,8 +3,9 @@
 use std::{
     collections::BTreeSet,
     fs,
-    os::unix::fs::FileExt as _,
+    os::unix::fs::{FileExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use log::{
@@ -20,11 +21,26 @@ use super::{
 };
 
 /// Flips a bit in the middle of the data of a file, in place.
-fn flip(path: &Path) {
+pub(crate) fn flip(path: &Path) {
     let bytes = fs::read(path).expect("a file");
     let at = bytes.iter().rposition(|byte| *byte != 0).expect("more than padding") / 2;
     let file = fs::OpenOptions::new().write(true).open(path).expect("it is there");
     file.write_all_at(&[bytes[at] ^ 0x40], at as u64).expect("it is ours");
+}
+
+/// Compiles a C file beside this one into a library for `LD_PRELOAD`, in `folder`.
+pub(crate) fn build_library(source: &str, folder: &Path) -> PathBuf {
+    let library = folder.join(source).with_extension("so");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster").join(source);
+    let mut compiler = Command::new("cc");
+    let built = compiler.args(["-shared", "-fPIC"]).arg(source).arg("-o").arg(&library).status();
+    assert!(built.expect("a C compiler, as for the build").success());
+    library
+}
+
+/// Makes the start of a file unreadable for a process with `bad_sector.c`.
+pub(crate) fn spoil(path: &Path) {
+    fs::set_permissions(path, fs::Permissions::from_mode(0o1600)).expect("it is ours");
 }
 
 /// The only segment of a node's log.
@@ -130,6 +146,44 @@ fn members_wait_for_an_operator_if_a_write_has_no_intact_copy() {
     assert_eq!(nodes.client(2).ask("GET k20"), "Not Found");
 }
 
+fn start_with_bad_sectors(nodes: &Nodes, node: usize) -> Process {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.env("LD_PRELOAD", build_library("bad_sector.c", nodes.data.path()));
+    command.args(nodes.args(node));
+    Process::spawn(command)
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+fn a_member_repairs_a_file_that_it_cannot_read() {
+    let mut nodes = Nodes::start(3);
+    for (round, prefix) in ["checkpoint-", "log-", "identity"].into_iter().enumerate() {
+        for request in [&format!("SET before{round} v"), "SAVE", &format!("SET after{round} v")] {
+            nodes.client(2).wait_for(request, "OK");
+        }
+        nodes.kill(2);
+        let mut intact = files(&nodes.directory(2), prefix);
+        intact.retain(|path| !name(path).contains(".damaged-"));
+        spoil(intact.last().expect("such a file"));
+        nodes.adopt(2, start_with_bad_sectors(&nodes, 2));
+        wait_until(prefix, || nodes.process(2).logged().contains(&format!("damage: {prefix}")));
+        wait_until("a recovery", || nodes.process(2).logged().contains("has all the data"));
+        nodes.client(2).wait_for("DBSIZE", &(2 * round + 2).to_string());
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+fn nothing_is_repaired_on_a_disk_that_reads_nothing() {
+    let mut nodes = Nodes::start(3);
+    nodes.client(2).wait_for("SET k v", "OK");
+    nodes.kill(2);
+    let before = files(&nodes.directory(2), "");
+    before.iter().for_each(|path| spoil(path));
+    assert_eq!(start_with_bad_sectors(&nodes, 2).wait().code(), Some(3));
+    assert_eq!(files(&nodes.directory(2), ""), before);
+}
+
 #[test]
 fn a_single_node_with_damage_stops_and_asks() {
     let mut nodes = killed_node(20);
@@ -182,6 +236,24 @@ fn a_member_that_has_joined_repairs_its_identity() {
     wait_until("word of it", || fleet.running[&joined].logged().contains("damage: identity"));
     wait_for_members(&[a, b, c, joined]);
     Client::connect(joined).wait_for("GET k", "v");
+}
+
+#[test]
+fn the_first_node_of_a_grown_cluster_finds_its_peers_in_its_log() {
+    let mut fleet = Fleet::found(0, &[]);
+    let [first, b, c, ..] = fleet.ports[..] else { unreachable!() };
+    fleet.start(first, &[]);
+    fleet.join(b, &[first]);
+    wait_for_members(&[first, b]);
+    fleet.join(c, &[first]);
+    wait_for_members(&[first, b, c]);
+    Client::connect(first).wait_for("SET k v", "OK");
+    fleet.kill(first);
+    flip(&fleet.directory(first).join("identity"));
+    fleet.restart(first);
+    wait_until("word of it", || fleet.running[&first].logged().contains("damage: identity"));
+    wait_for_members(&[first, b, c]);
+    Client::connect(first).wait_for("GET k", "v");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::{
 
 use super::{
     common::{Client, Nodes, Process, quorate, wait_until},
+    damage::flip,
     directory::files,
     replicas::wait_aof,
 };
@@ -286,4 +287,47 @@ fn a_node_whose_write_waits_for_room_can_be_stopped() {
     disk.enlarge();
     nodes.restart(0);
     assert_eq!(nodes.client(0).ask("DBSIZE"), "31");
+}
+
+#[test]
+fn a_member_gives_up_a_damaged_file_that_takes_its_room() {
+    let mut nodes = Nodes::prepare(3, &["--keep-history", "0"]);
+    let Some(_disk) = Mounted::new(nodes.directory(2)) else { return };
+    nodes.start_all();
+    let mut client = nodes.client(0);
+    (0..270).for_each(|key| client.wait_for(set(key).trim_end(), "OK"));
+    nodes.client(2).wait_for("DBSIZE", "270");
+    nodes.client(2).wait_for("SAVE", "OK");
+    nodes.kill(2);
+    flip(&files(&nodes.directory(2), "checkpoint-").pop().expect("it has saved"));
+    nodes.restart(2);
+    wait_until("room", || nodes.process(2).logged().contains("which a repair had set aside"));
+    wait_until("a recovery", || nodes.process(2).logged().contains("has all the data"));
+    nodes.client(2).wait_for("SET more 1", "OK");
+    assert!(has_all(&mut nodes.client(2), 270));
+}
+
+#[test]
+fn a_member_repairs_its_files_without_room_for_a_copy_of_all() {
+    for prefix in ["checkpoint-", "log-"] {
+        let mut nodes = Nodes::prepare(3, &["--keep-history", "0"]);
+        let Some(disk) = Mounted::new(nodes.directory(2)) else { return };
+        nodes.start_all();
+        let mut client = nodes.client(2);
+        (0..100).for_each(|key| client.wait_for(set(key).trim_end(), "OK"));
+        client.wait_for("SAVE", "OK");
+        (100..200).for_each(|key| client.wait_for(set(key).trim_end(), "OK"));
+        wait_until("no history", || files(&disk.0, "old-").is_empty());
+        nodes.kill(2);
+        flip(&files(&disk.0, prefix).pop().expect("such a file"));
+        let room = disk.0.join("room");
+        fs::write(&room, vec![1; 160 * VALUE_SIZE]).expect("there is room");
+        disk.fill_up();
+        fs::remove_file(room).expect("it is ours");
+        nodes.restart(2);
+        wait_until("a repair", || nodes.process(2).logged().contains("kept the intact records"));
+        disk.enlarge();
+        wait_until("a recovery", || nodes.process(2).logged().contains("has all the data"));
+        assert!(has_all(&mut nodes.client(2), 200));
+    }
 }

@@ -8,11 +8,13 @@ use std::{
 use base::probe::Mutant;
 use sim::mutants::OTHERS_HEADING;
 
-const FOLDERS: [&str; 5] = [
+const FOLDERS: [&str; 7] = [
     "sim/disk/tests",
     "sim/raft/tests",
     "sim/tests",
+    "src/replication/cluster/tests",
     "src/server/node/shards/pubsub/incoming",
+    "src/server/os/disk/ownership",
     "tests/node",
 ];
 const INTRODUCTION: &str = "\

@@ -476,6 +476,14 @@ named! {
         ReadyBeforeIndexes => "ready_before_indexes",
         /// A running node does not replace the files in which damage was found.
         KeepsDamagedFiles => "keeps_damaged_files",
+        /// A running node takes files that were copied into its directory for its own.
+        OverwritesOtherFiles => "overwrites_other_files",
+        /// A node whose log has lost all record of its cluster does not tell the id of its directory.
+        HidesOwnDirectory => "hides_own_directory",
+        /// A part of the last segment that can't be read is mistaken for the torn end of the log.
+        UnreadableAsTail => "unreadable_as_tail",
+        /// A repair on a full disk removes a file before the copy of its frames is durable.
+        RemovesUnsavedSources => "removes_unsaved_sources",
         /// L20: a member takes the entries of two leaders of one term for the same.
         IgnoresTermIds => "ignores_term_ids",
         /// L20: a member follows a leader whose log lacks its committed entries.

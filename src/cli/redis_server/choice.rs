@@ -1,6 +1,7 @@
 //! Decides at a start whether the node's own data or one of Redis' files counts.
 //!
 //! The own data has every write, so it wins unless somebody has put another file where Redis would load it.
+//! A file that has only changed by [`damage`] is not another one.
 
 use std::{
     io,
@@ -12,9 +13,10 @@ use tool::Failure;
 use tracing::warn;
 
 use super::{
+    damage,
     dump_files::placeholder_hash,
     neighbours,
-    record::{Kind, KnownFile, Origin, Record, hash_of},
+    record::{Kind, KnownFile, Origin, Outline, Record, hash_of},
     storage::{has_data, is_of_second_server},
 };
 
@@ -23,7 +25,16 @@ use super::{
 pub(super) struct Found {
     pub(super) kind: Kind,
     pub(super) path: PathBuf,
+    /// The hash that the file had before any damage.
     hash: u64,
+    is_damaged: bool,
+}
+
+/// The result of a [`Choice`].
+pub(super) struct Chosen {
+    /// The file to import, if any.
+    pub(super) source: Option<Found>,
+    pub(super) has_damaged_snapshot: bool,
 }
 
 pub(super) struct Choice<'a> {
@@ -35,8 +46,8 @@ pub(super) struct Choice<'a> {
 }
 
 impl Choice<'_> {
-    /// Returns the file to import, if any. Makes the record list the files that are there, but does not store it.
-    pub(super) fn make(mut self) -> Result<Option<Found>, Failure> {
+    /// Makes the record list the files that are there, but does not store it.
+    pub(super) fn make(mut self) -> Result<Chosen, Failure> {
         let (has_data, others) =
             (has_data(self.data), neighbours::records(&self.files.dir, self.data));
         let mut found = self.find(has_data).map_err(Failure::refused)?;
@@ -57,6 +68,10 @@ impl Choice<'_> {
                 self.warn_if_changed();
                 None
             }
+            Some(path) if self.record.damaged.is_some() && !self.record.is_mixed() => {
+                self.check_unchanged_since(&path)?;
+                None
+            }
             Some(_) => self.choose_replacement(&found, others.is_empty())?,
         };
         if let Some(file) = chosen.as_ref().filter(|file| file.hash == placeholder_hash()) {
@@ -68,7 +83,9 @@ impl Choice<'_> {
             )));
         }
         self.note(&found, chosen.is_some());
-        Ok(chosen)
+        let has_damaged_snapshot =
+            found.iter().any(|it| it.kind == Kind::Snapshot && it.is_damaged);
+        Ok(Chosen { source: chosen, has_damaged_snapshot })
     }
 
     /// Returns the files, beginning with the one that Redis would load.
@@ -85,8 +102,21 @@ impl Choice<'_> {
             let Some(path) = path else { continue };
             let named = |error| io::Error::other(format!("{}: {error}", path.display()));
             let hash = self.files.list(&path).map_err(named).and_then(|paths| hash_of(&paths));
+            let is_known = hash.as_ref().is_ok_and(|hash| self.record.find(kind, *hash).is_some());
+            if has_data
+                && !is_known
+                && let Some(known) = damage::original(self.files, self.record, kind, &path)
+            {
+                warn!(
+                    "{} is damaged, so don't use it as a backup. The server starts with its own data, and the next \
+                     save replaces the file",
+                    path.display()
+                );
+                found.push(Found { kind, path, hash: known.hash, is_damaged: true });
+                continue;
+            }
             match hash {
-                Ok(hash) => found.push(Found { kind, path, hash }),
+                Ok(hash) => found.push(Found { kind, path, hash, is_damaged: false }),
                 Err(error) if kind == self.loaded_kind() || (found.is_empty() && !has_data) => {
                     return Err(error);
                 }
@@ -157,6 +187,20 @@ impl Choice<'_> {
         Ok(None)
     }
 
+    /// Checks that the own data can be used although `record` is damaged. A record is stored after each file it lists.
+    fn check_unchanged_since(&self, record: &Path) -> Result<(), Failure> {
+        let record = record.display();
+        if self.files.modified() > self.record.damaged.and_then(|it| it.modified) {
+            return Err(Failure::Refused(format!(
+                "{record} is damaged, and Redis' files have changed since it was written. To load them, move {} \
+                 away; to keep this server's data, delete the damaged file",
+                self.data.display()
+            )));
+        }
+        warn!("{record} is damaged, and is written again; the server starts with its own data");
+        Ok(())
+    }
+
     /// A directory without a record comes from a release that wrote no files for Redis, so those are the imported ones.
     fn warn_if_changed(&self) {
         let last_run = self.data.join("identity").metadata().and_then(|it| it.modified()).ok();
@@ -169,14 +213,20 @@ impl Choice<'_> {
     }
 
     fn note(&mut self, found: &[Found], imports: bool) {
-        let is_first = imports || self.record.path().is_none();
+        let is_first = imports || self.record.path().is_none() || self.record.damaged.is_some();
         let mut files = Vec::new();
-        for (at, &Found { kind, hash, ref path }) in found.iter().enumerate() {
-            let new = |origin| KnownFile { kind, hash, origin, version: 0 };
+        for (at, &Found { kind, hash, ref path, is_damaged }) in found.iter().enumerate() {
+            let outline = Outline::of(path).ok().filter(|_| kind == Kind::Snapshot && !is_damaged);
+            let new = |origin| KnownFile { kind, hash, origin, version: 0, outline };
+            let known = self.record.find(kind, hash).filter(|_| !imports).map(|known| KnownFile {
+                version: if is_damaged { 0 } else { known.version },
+                outline: outline.or(known.outline),
+                ..known
+            });
             // Append-only files that this server has no use for may be those of a running Redis.
             let is_used =
                 kind == Kind::Snapshot || at == 0 || self.record.find(kind, hash).is_some();
-            files.extend(match self.record.find(kind, hash).filter(|_| !imports) {
+            files.extend(match known {
                 Some(known) if known.origin.is_own() => {
                     Some(KnownFile { origin: Origin::Written, ..known })
                 }

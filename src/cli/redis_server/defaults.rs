@@ -33,7 +33,9 @@ pub(super) fn complete(
     let [unused, _] = storage::paths(&plan.files, port);
     let (data, keeps_nothing) =
         (storage.as_ref().map_or(unused, |it| it.path.clone()), storage.is_none());
-    let home = Directory::open_read_only(&data).ok().and_then(|mut it| Home::read(&mut it));
+    let home = Directory::open_read_only(&data)
+        .ok()
+        .and_then(|mut it| Home::read(&mut it).or_else(|| log::home_of_files(&mut it)));
     let is_alone = !given.is_set("peers")
         && !given.is_set("join")
         && home.as_ref().is_none_or(|it| it.others() == 0);
@@ -134,7 +136,8 @@ fn read_record(storage: &mut Storage, plan: &Translation) -> Result<bool, Failur
     let password = plan.password.as_ref().map(|it| it.as_bytes()).unwrap_or_default();
     let declared = Some(xxh3_64(&[&users, password].concat()));
     let is_upgraded = record.path().is_none() && has_data(&storage.path);
-    let keeps_users = is_upgraded || record.contents.keeps_users_with == declared;
+    let may_have_kept = record.damaged.is_some_and(|it| it.may_have_kept_users);
+    let keeps_users = is_upgraded || may_have_kept || record.contents.keeps_users_with == declared;
     record.contents.keeps_users_with = declared.filter(|_| keeps_users);
     Ok(keeps_users)
 }

@@ -11,10 +11,11 @@ use std::{
 
 use migration::RedisFiles;
 use node::{DumpPart, DumpTargets};
+use os::{AtPath, OpenDirectory};
 use tool::output::now_ms;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use super::record::{Kind, KnownFile, Origin, Record};
+use super::record::{Kind, KnownFile, Origin, Outline, Record};
 
 /// After this many bytes the free space is checked, and the file is synced, so that it does not delay the log.
 const SYNC_SIZE: usize = 8 * 1024 * 1024;
@@ -24,6 +25,8 @@ const PLACEHOLDER: &str =
 
 pub(super) struct DumpFiles {
     files: RedisFiles,
+    /// The `dir` that these files belong in. `None` if it could not be opened.
+    dir: Option<OpenDirectory>,
     /// `None` if the server keeps nothing.
     record: Option<Record>,
     /// The name of the unfinished file. It is the same after a crash, so that such files don't pile up.
@@ -42,7 +45,8 @@ impl DumpFiles {
     /// `owner` tells this server from others in the same `dir`.
     pub(super) fn new(files: RedisFiles, record: Option<Record>, owner: &str) -> Self {
         let temporary = files.dir.join(format!("temp-{owner}.rdb"));
-        let mut this = Self { files, record, temporary, unfinished: None };
+        let dir = OpenDirectory::new(&files.dir).ok();
+        let mut this = Self { files, dir, record, temporary, unfinished: None };
         this.discard();
         this
     }
@@ -53,7 +57,14 @@ impl DumpFiles {
             return;
         }
         let (hash, temporary) = (placeholder_hash(), self.temporary.with_extension("aof"));
-        let new = KnownFile { kind: Kind::AppendOnly, hash, origin: Origin::Written, version: 0 };
+        let outline = Some(Outline::of_bytes(placeholder().as_bytes()));
+        let new = KnownFile {
+            kind: Kind::AppendOnly,
+            hash,
+            origin: Origin::Written,
+            version: 0,
+            outline,
+        };
         let written = self.replace(new, |this| {
             write_synced(&temporary, &placeholder())?;
             this.publish_append_only(&temporary, true)
@@ -63,7 +74,21 @@ impl DumpFiles {
         }
     }
 
+    /// Fails if a mount or a rename has brought other files of Redis to the path of `dir`.
+    fn check_dir(&self) -> io::Result<()> {
+        let Some(dir) = self.dir.as_ref().filter(|dir| dir.at_path() == AtPath::Another) else {
+            return Ok(());
+        };
+        if self.files.find_snapshot().is_some() || self.files.find_append_only().is_some() {
+            return Err(io::Error::other(
+                "another directory has been mounted or moved there, and its files are left unchanged",
+            ));
+        }
+        dir.reopen()
+    }
+
     fn begin(&mut self, version: u128) -> io::Result<()> {
+        self.check_dir()?;
         self.discard();
         let file = File::create_new(&self.temporary)?;
         self.unfinished = Some(Unfinished { file, hasher: Xxh3::new(), version, unsynced: 0 });
@@ -90,11 +115,14 @@ impl DumpFiles {
             return Ok(());
         };
         file.sync_all()?;
+        self.check_dir()?;
         let (hash, origin) = (hasher.digest(), Origin::Written);
+        let outline = Some(Outline::of(&self.temporary)?);
+        let known = |kind| KnownFile { kind, hash, origin, version, outline };
         let mut source = self.temporary.clone();
         if targets.snapshot {
             let snapshot = self.files.dir.join(&self.files.snapshot);
-            self.replace(KnownFile { kind: Kind::Snapshot, hash, origin, version }, |this| {
+            self.replace(known(Kind::Snapshot), |this| {
                 this.keep_imported_snapshot(&snapshot)?;
                 publish(&source, &snapshot)
             })?;
@@ -102,7 +130,7 @@ impl DumpFiles {
         }
         if targets.append_only {
             let is_own = self.has_own_append_only();
-            self.replace(KnownFile { kind: Kind::AppendOnly, hash, origin, version }, |this| {
+            self.replace(known(Kind::AppendOnly), |this| {
                 if source != this.temporary {
                     fs::copy(&source, &this.temporary)?;
                     File::open(&this.temporary)?.sync_all()?;
@@ -164,11 +192,10 @@ impl DumpFiles {
 
     /// Returns where a dump goes as the append-only file: the single file, or the base that a manifest lists.
     fn append_only_path(&self) -> PathBuf {
-        let RedisFiles { dir, append_dir, append_file, .. } = &self.files;
         if self.record.as_ref().is_some_and(|it| it.contents.has_single_append_file) {
-            return dir.join(append_file);
+            return self.files.dir.join(&self.files.append_file);
         }
-        dir.join(append_dir).join(format!("{append_file}.1.base.rdb"))
+        base_path(&self.files)
     }
 
     /// Renames `temporary` to the append-only file, and then uses that name for writing the manifest.
@@ -229,6 +256,7 @@ impl os::DumpFiles for DumpFiles {
             DumpPart::End { targets, is_last } => self.end(*targets, *is_last),
             DumpPart::Abandon => Ok(()),
             DumpPart::RetireAppendOnly => {
+                self.check_dir()?;
                 let retired = self.remove_append_only(self.has_own_append_only()).and_then(|()| {
                     self.change_record(|files| files.retain(|it| it.kind != Kind::AppendOnly))
                 });
@@ -250,11 +278,16 @@ impl Drop for DumpFiles {
     }
 }
 
+/// Returns the only file that a manifest of this server lists.
+pub(super) fn base_path(files: &RedisFiles) -> PathBuf {
+    files.dir.join(&files.append_dir).join(format!("{}.1.base.rdb", files.append_file))
+}
+
 pub(super) fn placeholder_hash() -> u64 {
     xxh3_64(placeholder().as_bytes())
 }
 
-fn placeholder() -> String {
+pub(super) fn placeholder() -> String {
     format!("*1\r\n${}\r\n{PLACEHOLDER}\r\n", PLACEHOLDER.len())
 }
 

@@ -40,6 +40,7 @@ pub(super) struct Launch {
     is_filled_otherwise: bool,
     /// The kind of file that this start has imported.
     imported: Option<Kind>,
+    has_damaged_snapshot: bool,
     logs_to_file: bool,
     transport: &'static str,
 }
@@ -68,6 +69,7 @@ impl Launch {
             plan,
             is_filled_otherwise: sources.iter().any(|name| loaded.is_set(name)),
             imported: None,
+            has_damaged_snapshot: false,
             logs_to_file: loaded.is_set("log-file"),
             transport,
         }
@@ -81,7 +83,9 @@ impl Launch {
         import::clean_up(data)?;
         let files = &self.plan.files;
         let choice = Choice { files, data, is_in_dir: *is_in_dir, record };
-        let Some(source) = choice.make()? else { return Ok(()) };
+        let chosen = choice.make()?;
+        self.has_damaged_snapshot = chosen.has_damaged_snapshot;
+        let Some(source) = chosen.source else { return Ok(()) };
         let name = source.path.display();
         if has_data(data) && !self.plan.is_single {
             return Err(Failure::Refused(format!(
@@ -123,7 +127,7 @@ impl Launch {
             append_only: version_of(Kind::AppendOnly),
         };
         let is_behind = version_of(Kind::Snapshot).is_some_and(|it| it < reactor.version());
-        if is_behind && self.plan.is_single && !files.is_append_only {
+        if is_behind && self.plan.is_single && !files.is_append_only && !self.has_damaged_snapshot {
             warn!(
                 "{} lacks later writes, which Redis would lose, but this server has kept. To go back to that file, \
                  stop the server and move {} away",

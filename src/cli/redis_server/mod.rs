@@ -12,6 +12,7 @@
 
 mod choice;
 mod configuration;
+mod damage;
 mod defaults;
 mod directives;
 mod dump_files;

@@ -2,23 +2,31 @@
 //!
 //! A file is known by a hash of its content, because copies and restores change all else. N is the time of the last
 //! start or orderly stop, so that a copy which is unpacked over the directory leaves two records.
+//!
+//! The last field is a checksum of the text before it. Earlier releases ignore it, and their records have none.
 
 use std::{
     fs::{self, File},
     io::{self, Read as _, Write as _},
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
 use serde::{Deserialize, Serialize};
 use tool::{Failure, output::now_ms};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 const PREFIX: &str = "redis-files-";
 const SUFFIX: &str = ".json";
 const UNFINISHED: &str = "redis-files.tmp";
 /// Maximum size of a record in bytes. It lists at most four files.
 const SIZE_MAX: u64 = 64 * 1024;
-const READ_SIZE: usize = 256 * 1024;
+pub(super) const READ_SIZE: usize = 256 * 1024;
+/// How many bytes at the start of a file identify it after it was cut short.
+const HEAD_SIZE: u64 = 512;
+const CHECKSUM_FIELD: &str = r#","checksum":"#;
+/// What a record has unless it keeps stored users.
+const KEEPS_NO_USERS: &str = r#""keeps_users_with":null"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -46,6 +54,17 @@ pub(super) struct KnownFile {
     pub(super) origin: Origin,
     /// The version of the node's last change that the file has, or 0 if that is unknown.
     pub(super) version: u128,
+    /// `None` for imported append-only files, and in the records of earlier releases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) outline: Option<Outline>,
+}
+
+/// What is usually left of a file after damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Outline {
+    pub(super) size: u64,
+    /// The hash of the first [`HEAD_SIZE`] bytes.
+    pub(super) head: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +88,41 @@ pub(super) struct Record {
     /// The numbers of the records in the directory, in rising order.
     numbers: Vec<u64>,
     pub(super) contents: Contents,
+    /// What is known of the record if it was found damaged. The contents were then empty.
+    pub(super) damaged: Option<Damaged>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Damaged {
+    pub(super) modified: Option<SystemTime>,
+    pub(super) may_have_kept_users: bool,
+}
+
+impl Outline {
+    pub(super) fn of(path: &Path) -> io::Result<Self> {
+        let (file, mut head) = (File::open(path)?, Vec::new());
+        (&file).take(HEAD_SIZE).read_to_end(&mut head)?;
+        Ok(Self { size: file.metadata()?.len(), head: xxh3_64(&head) })
+    }
+
+    pub(super) fn of_bytes(bytes: &[u8]) -> Self {
+        let head = bytes.get(..HEAD_SIZE as usize).unwrap_or(bytes);
+        Self { size: bytes.len() as u64, head: xxh3_64(head) }
+    }
+}
+
+impl Contents {
+    fn encode(&self) -> io::Result<String> {
+        let text = serde_json::to_string(self)?;
+        Ok(sealed(text.strip_suffix('}').unwrap_or(&text)))
+    }
+
+    /// Returns `None` if the text is damaged.
+    fn decode(text: &str) -> Option<Self> {
+        let is_intact =
+            text.rsplit_once(CHECKSUM_FIELD).is_none_or(|(fields, _)| sealed(fields) == text);
+        serde_json::from_str(text).ok().filter(|_| is_intact)
+    }
 }
 
 impl Origin {
@@ -78,23 +132,34 @@ impl Origin {
 }
 
 impl Record {
-    /// Reads the newest record of a data directory. Without one, the contents are empty.
+    /// Reads the newest record of a data directory. Without an intact one, the contents are empty.
     pub(super) fn read(data: &Path) -> Result<Self, Failure> {
         let number_of = |name: &str| name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok();
         let entries = fs::read_dir(data).into_iter().flatten().flatten();
         let mut numbers =
             Vec::from_iter(entries.filter_map(|it| number_of(it.file_name().to_str()?)));
         numbers.sort_unstable();
-        let mut record = Self { data: data.to_owned(), numbers, contents: Contents::default() };
-        if let Some(path) = record.path() {
-            let read =
-                || io::Result::Ok(serde_json::from_reader(File::open(&path)?.take(SIZE_MAX))?);
-            record.contents = read().map_err(|error| {
-                Failure::Refused(format!(
+        let contents = Contents::default();
+        let mut record = Self { data: data.to_owned(), numbers, contents, damaged: None };
+        let Some(path) = record.path() else { return Ok(record) };
+        let mut bytes = Vec::new();
+        match File::open(&path).and_then(|file| file.take(SIZE_MAX).read_to_end(&mut bytes)) {
+            Ok(_) => {}
+            Err(error) if os::is_medium_error(&error) => bytes.clear(),
+            Err(error) => {
+                return Err(Failure::Refused(format!(
                     "can't read {}: {error}; without that file, the server starts with its own data",
                     path.display()
-                ))
-            })?;
+                )));
+            }
+        }
+        let text = String::from_utf8_lossy(&bytes);
+        if let Some(contents) = Contents::decode(&text) {
+            record.contents = contents;
+        } else {
+            let modified = path.metadata().and_then(|it| it.modified()).ok();
+            let may_have_kept_users = !text.contains(KEEPS_NO_USERS);
+            record.damaged = Some(Damaged { modified, may_have_kept_users });
         }
         Ok(record)
     }
@@ -129,7 +194,7 @@ impl Record {
         self.contents.directory = self.directory();
         os::create_data_directory(&self.data)?;
         let mut file = File::create(&unfinished)?;
-        file.write_all(&serde_json::to_vec(&self.contents)?)?;
+        file.write_all(self.contents.encode()?.as_bytes())?;
         file.sync_all()?;
         fs::rename(unfinished, self.path_of(number))?;
         for older in std::mem::replace(&mut self.numbers, vec![number]) {
@@ -154,6 +219,11 @@ impl Record {
     }
 }
 
+/// Appends the checksum to the fields of an object, and closes it.
+fn sealed(fields: &str) -> String {
+    format!(r#"{fields}{CHECKSUM_FIELD}"{:016x}"}}"#, xxh3_64(fields.as_bytes()))
+}
+
 /// Returns the hash of the files' contents, one after the other. An error names its file.
 pub(super) fn hash_of(paths: &[PathBuf]) -> io::Result<u64> {
     let (mut hasher, mut buffer) = (Xxh3::new(), vec![0; READ_SIZE]);
@@ -175,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_format_is_read_and_written() {
+    fn the_first_format_is_read_and_gets_a_checksum() {
         let text = concat!(
             r#"{"directory":"data","snapshot":"dump.rdb","#,
             r#""files":[{"kind":"snapshot","hash":8696274497037089104,"#,
@@ -193,6 +263,26 @@ mod tests {
         assert_eq!((known.origin, known.version), (Origin::WrittenLast, (2 << 64) + 1));
         record.store_renamed().expect("room");
         assert!(!path.exists());
-        assert_eq!(fs::read_to_string(record.path().expect("stored")).expect("a file"), text);
+        let stored = fs::read_to_string(record.path().expect("stored")).expect("a file");
+        let fields = text.strip_suffix('}').expect("an object");
+        assert_eq!(stored, format!(r#"{fields},"checksum":"0180a20b2f05b0cb"}}"#));
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_the_contents() {
+        let text = concat!(
+            r#"{"directory":"data","snapshot":"dump.rdb","files":[{"kind":"snapshot","hash":12,"#,
+            r#""origin":"written","version":34,"outline":{"size":56,"head":78}}],"#,
+            r#""has_single_append_file":false,"keeps_users_with":null,"checksum":"14dc32378f0b975e"}"#
+        );
+        let contents = Contents::decode(text).expect("it is intact");
+        assert_eq!(contents.encode().expect("it is JSON"), text);
+        assert!(text.contains(KEEPS_NO_USERS));
+        for bit in 0..text.len() * 8 {
+            let mut bytes = text.as_bytes().to_vec();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            let decoded = Contents::decode(&String::from_utf8_lossy(&bytes));
+            assert!(decoded.is_none_or(|decoded| decoded == contents), "bit {bit}");
+        }
     }
 }

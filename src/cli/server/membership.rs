@@ -142,11 +142,12 @@ impl MembershipOptions<'_> {
     }
 
     fn members(&self) -> Result<Members, Failure> {
-        let home = self.home().filter(|_| self.join.is_empty() || !is_empty(&self.data.path));
         let is_of_other_release = || {
             Directory::open_read_only(&self.data.path)
                 .is_ok_and(|mut directory| Home::has_unknown_format(&mut directory))
         };
+        let home = self.home().or_else(|| self.home_of_files().filter(|_| !is_of_other_release()));
+        let home = home.filter(|_| self.join.is_empty() || !is_empty(&self.data.path));
         match home {
             Some(home)
                 if home.configuration.is_some()
@@ -163,6 +164,11 @@ impl MembershipOptions<'_> {
             // Opening the directory later detects whether it belongs to another node or another release.
             Some(_) | None => Ok(self.from_flags.clone()),
         }
+    }
+
+    /// Returns the members that the log lists, for a directory whose identity file is damaged or missing.
+    fn home_of_files(&self) -> Option<Home> {
+        log::home_of_files(&mut Directory::open_read_only(&self.data.path).ok()?)
     }
 
     /// Returns the node that has written the log and the checkpoint.

@@ -148,6 +148,20 @@ impl Bootstrap {
         &self.directory_ids
     }
 
+    /// Returns the id of each member's data directory, or 0. If damage has taken those from the log, this node still
+    /// knows its own, which shows a later cluster at the same addresses that the directory is older than its member's.
+    pub(crate) fn ids_by_member(&self) -> Vec<u64> {
+        if self.is_forgotten() && !planted(Mutant::HidesOwnDirectory) {
+            return wire::directory_ids(&self.with_own(&[], self.directory_id)).flatten().collect();
+        }
+        wire::directory_ids(&self.directory_ids).flatten().collect()
+    }
+
+    /// Whether damage has taken the ids of the members' directories from the log.
+    pub(crate) fn is_forgotten(&self) -> bool {
+        self.directory_ids.is_empty() && self.loss == Loss::More
+    }
+
     /// Returns the ids of data directories that this cluster is known to have had.
     pub(crate) fn known_ids(&self) -> impl Iterator<Item = u64> {
         wire::directory_ids(&self.directory_ids).flatten().filter(|id| *id != 0)

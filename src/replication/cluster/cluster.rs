@@ -27,7 +27,7 @@ use base::{
 use log::{Batch, Entry, Loss};
 use net::{
     Side,
-    wire::{self, Frame, Hello, PROTOCOL_FIRST, Welcome},
+    wire::{Frame, Hello, PROTOCOL_FIRST, Welcome},
 };
 use std::collections::BTreeMap;
 
@@ -785,8 +785,10 @@ impl Cluster {
 
     #[must_use]
     pub fn provenance(&self) -> Provenance {
-        let directory_ids = wire::directory_ids(self.bootstrap.directory_ids()).flatten().collect();
-        Provenance { identity: self.chosen_identity(), directory_ids }
+        Provenance {
+            identity: self.chosen_identity(),
+            directory_ids: self.bootstrap.ids_by_member(),
+        }
     }
 
     #[must_use]

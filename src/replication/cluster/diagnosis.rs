@@ -95,7 +95,8 @@ impl Cluster {
 
     /// Records that the caller's cluster considers this node one of its members.
     fn on_claimed(&mut self, caller: &Caller<'_>, wall_ms: u64) {
-        let ours = self.is_bootstrapped().then(|| self.provenance().describe(wall_ms));
+        let has_had_cluster = self.is_bootstrapped() || self.bootstrap.is_forgotten();
+        let ours = has_had_cluster.then(|| self.provenance().describe(wall_ms));
         self.identity.on_claimed(&caller.name, &caller.greeting.provenance.describe(wall_ms), ours);
         self.peers.push(Output::FenceChanged);
     }

@@ -36,6 +36,8 @@ pub struct CheckpointWriter<D: Disk> {
     frames: Seq,
     entries: u64,
     buffered: Vec<u8>,
+    /// Whether the file has its final name.
+    is_published: bool,
 }
 
 /// The size of a completed checkpoint, in bytes and in entries.
@@ -77,6 +79,7 @@ impl<D: Disk> CheckpointWriter<D> {
             frames: Seq(0),
             entries: 0,
             buffered: Vec::new(),
+            is_published: false,
         })
     }
 
@@ -153,10 +156,22 @@ impl<D: Disk> CheckpointWriter<D> {
         }
         let counts = [self.frames.0.to_le_bytes(), self.entries.to_le_bytes()].concat();
         self.write_frame(disk, Seq(LAST), &counts)?;
-        disk.sync(&self.file)?;
-        disk.rename(UNFINISHED, &Kind::Checkpoint.name(self.start))?;
-        disk.sync_names()?;
+        self.publish(disk)?;
         Ok(Saved { bytes: self.size, records: self.entries })
+    }
+
+    /// Makes the entries so far durable under the final name. An incomplete checkpoint counts as damaged there.
+    pub(super) fn publish(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        if !self.buffered.is_empty() {
+            self.write_buffered(disk)?;
+        }
+        disk.sync(&self.file)?;
+        if !self.is_published {
+            disk.rename(UNFINISHED, &Kind::Checkpoint.name(self.start))?;
+            disk.sync_names()?;
+            self.is_published = true;
+        }
+        Ok(())
     }
 
     fn write_buffered(&mut self, disk: &mut D) -> Result<(), DiskError> {

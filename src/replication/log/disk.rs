@@ -81,6 +81,9 @@ pub struct DiskError {
 impl DiskError {
     /// The action with which a disk reports that it works, but that this one file is missing or damaged.
     pub const DAMAGE: &str = "use";
+    /// The action with which a disk reports that it works, but can't return some of the bytes that were asked for. That
+    /// is how damage shows on a bad sector, or on a file system with checksums.
+    pub const UNREADABLE: &str = "read a part of";
 }
 
 impl fmt::Display for DiskError {

@@ -13,6 +13,8 @@ use super::{
 
 /// Bytes read at once: enough to make system calls cheap compared with the checksum.
 const CHUNK: usize = 256 * 1024;
+/// The unit in which a chunk is read again if a part of it is unreadable.
+const BLOCK: u64 = 4096;
 /// The window shrinks if it is this many times larger than needed, because later data may need its memory.
 const SPARE_FACTOR: usize = 8;
 /// A search may checksum this many bytes plus twice the size of the file.
@@ -35,6 +37,17 @@ pub(super) struct FrameReader<F> {
     base: u64,
     /// Position and size of the last frame that was read.
     frame: (u64, usize),
+    unreadable: Unreadable,
+}
+
+/// What a reader does with [unreadable](DiskError::UNREADABLE) bytes.
+#[derive(Debug)]
+enum Unreadable {
+    Fail,
+    /// It takes them for zeros. `end` is the end of the last such block so far, or 0.
+    Skip {
+        end: u64,
+    },
 }
 
 /// What [`FrameReader::step`] found.
@@ -62,7 +75,28 @@ impl<F> FrameReader<F> {
     /// Creates a reader at offset `at`, where frame `next` should be.
     pub(super) const fn new(kind: Kind, file: F, size: u64, at: u64, next: Seq) -> Self {
         let window = Vec::new();
-        Self { kind, file, size, seed: 0, at, next, window, base: 0, frame: (0, 0) }
+        Self {
+            kind,
+            file,
+            size,
+            seed: 0,
+            at,
+            next,
+            window,
+            base: 0,
+            frame: (0, 0),
+            unreadable: Unreadable::Fail,
+        }
+    }
+
+    /// Makes unreadable bytes spoil only their frames, instead of causing an error.
+    pub(super) fn skipping_unreadable(self) -> Self {
+        Self { unreadable: Unreadable::Skip { end: 0 }, ..self }
+    }
+
+    /// Whether some of the bytes after the reader's position were found to be unreadable.
+    pub(super) const fn has_unreadable_ahead(&self) -> bool {
+        matches!(self.unreadable, Unreadable::Skip { end } if end > self.at)
     }
 
     pub(super) const fn set_seed(&mut self, seed: u64) {
@@ -140,7 +174,13 @@ impl<F> FrameReader<F> {
         self.window.reserve_exact(size.saturating_sub(kept));
         self.window.resize(size, 0);
         let space = self.window.get_mut(kept..).unwrap_or_default();
-        let read = disk.read(&self.file, at.saturating_add(kept as u64), space)?;
+        let from = at.saturating_add(kept as u64);
+        let read = match (disk.read(&self.file, from, space), &mut self.unreadable) {
+            (Err(error), Unreadable::Skip { end }) if error.action == DiskError::UNREADABLE => {
+                read_blocks(disk, &self.file, from, space, end)?
+            }
+            (read, _) => read?,
+        };
         self.window.truncate(kept + read);
         Ok(self.window.get(..len).unwrap_or(&self.window))
     }
@@ -311,4 +351,31 @@ impl<F> FrameReader<F> {
         let frame = self.bytes(disk, at, head.frame_size())?;
         Ok(frame.len() == head.frame_size() && head.is_intact(frame, seed))
     }
+}
+
+/// Like [`Disk::read`], but reads each block by itself, and fills those that are unreadable with zeros. Raises
+/// `unreadable_end` to the end of each of those.
+fn read_blocks<D: Disk>(
+    disk: &mut D,
+    file: &D::File,
+    from: u64,
+    into: &mut [u8],
+    unreadable_end: &mut u64,
+) -> Result<usize, DiskError> {
+    let first_size = into.len().min((BLOCK - from % BLOCK) as usize);
+    let ((first, rest), mut filled) = (into.split_at_mut(first_size), 0);
+    for block in std::iter::once(first).chain(rest.chunks_mut(BLOCK as usize)) {
+        let at = from + filled as u64;
+        match disk.read(file, at, block) {
+            Ok(size) if size < block.len() => return Ok(filled + size),
+            Ok(_) => {}
+            Err(error) if error.action == DiskError::UNREADABLE => {
+                block.fill(0);
+                *unreadable_end = (at + block.len() as u64).max(*unreadable_end);
+            }
+            Err(error) => return Err(error),
+        }
+        filled += block.len();
+    }
+    Ok(filled)
 }

@@ -129,7 +129,10 @@ impl Header {
         first: Seq,
     ) -> Result<Option<Self>, DiskError> {
         let (file, mut bytes) = (disk.open(&kind.name(first))?, [0; HEADER_SIZE]);
-        let size = disk.read(&file, 0, &mut bytes)?;
+        let size = match disk.read(&file, 0, &mut bytes) {
+            Err(error) if error.action == DiskError::UNREADABLE => return Ok(None),
+            size => size?,
+        };
         Ok(Self::decode(kind, bytes.get(..size).unwrap_or_default()))
     }
 

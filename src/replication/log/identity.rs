@@ -58,7 +58,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(super) const IDENTITY: &str = "identity";
 pub(super) const UNFINISHED_IDENTITY: &str = "identity.tmp";
 /// The largest file that is read. A valid file is far smaller.
-const SIZE_MAX: u64 = 64 * 1024;
+pub const IDENTITY_SIZE_MAX: u64 = 64 * 1024;
 /// The first format that has a directory id.
 const WITH_DIRECTORY_ID: u16 = 2;
 /// The format with a `configuration` line, which releases of protocol 9 can't read.
@@ -193,7 +193,7 @@ impl Home {
         Some(Identity::load(disk).ok()?.ok()?.home)
     }
 
-    /// Whether a directory's identity file can be read, but is not what was written.
+    /// Whether a directory's identity file is there, but is not what was written.
     pub fn is_damaged<D: Disk>(disk: &mut D) -> bool {
         matches!(Identity::load(disk), Ok(Err(Fault::Identity)))
     }
@@ -338,11 +338,14 @@ impl Identity {
     pub(super) fn load<D: Disk>(disk: &mut D) -> Result<Result<Self, Fault>, DiskError> {
         let file = disk.open(IDENTITY)?;
         let size = disk.size(&file)?;
-        if size > SIZE_MAX {
+        if size > IDENTITY_SIZE_MAX {
             return Ok(Err(Fault::Identity));
         }
         let mut bytes = vec![0; size as usize];
-        let filled = disk.read(&file, 0, &mut bytes)?;
+        let filled = match disk.read(&file, 0, &mut bytes) {
+            Err(error) if error.action == DiskError::UNREADABLE => return Ok(Err(Fault::Identity)),
+            filled => filled?,
+        };
         bytes.truncate(filled);
         let text = std::str::from_utf8(&bytes).ok();
         Ok(text.and_then(checked).map_or(Err(Fault::Identity), Self::parse))
@@ -487,6 +490,11 @@ impl Identity {
         };
         read().ok_or(Fault::Identity)
     }
+}
+
+/// Whether these are the bytes of an identity file that some node has written, of whatever format.
+pub fn is_intact_identity(bytes: &[u8]) -> bool {
+    str::from_utf8(bytes).ok().and_then(checked).is_some()
 }
 
 /// Returns the text before the checksum line, if the checksum is right.

@@ -36,6 +36,7 @@ pub mod archive;
 pub mod backup;
 mod checkpoint;
 mod chunk;
+pub mod damaged;
 mod disk;
 mod entry;
 mod fetch;
@@ -52,6 +53,7 @@ mod recover;
 // Public because the tests in `sim/disk` change a file in the middle of a scan.
 pub mod scan;
 mod scrub;
+mod sources;
 mod tail;
 mod unused;
 mod verify;
@@ -71,7 +73,8 @@ pub use frame::{PAYLOAD_SIZE_MAX, Seq};
 pub use group_commit::GroupCommit;
 pub use header::Owner;
 pub use identity::{
-    Format, Home, Loss, RunInfo, recovered, renumbered, save_configuration, upgraded,
+    Format, Home, IDENTITY_SIZE_MAX, Loss, RunInfo, is_intact_identity, recovered, renumbered,
+    save_configuration, upgraded,
 };
 pub use incarnations::{Incarnations, Shortfall, incarnation_after};
 pub use listing::{Listing, Origin, ReadError};
@@ -81,4 +84,4 @@ pub use scan::{Cut, Fault, Finding, Progress};
 pub use scrub::{Scrubbed, Scrubber};
 pub use tail::Tail;
 pub use unused::{clear, is_unused};
-pub use verify::{Verified, owner_of_files, verify};
+pub use verify::{Verified, home_of_files, owner_of_files, verify};

@@ -14,6 +14,7 @@ use super::{
     append::Appender,
     archive::is_archive,
     checkpoint::CheckpointWriter,
+    damaged::repair_time,
     disk::{Disk, DiskError},
     entry::Entry,
     frame::Seq,
@@ -23,6 +24,7 @@ use super::{
     incarnations::{Incarnations, incarnation_after},
     kept,
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
+    sources::Sources,
 };
 
 /// The number of repairs whose damaged files are kept.
@@ -424,7 +426,7 @@ fn rewrite<D: Disk>(
     mark: Seq,
 ) -> Result<u64, DiskError> {
     let size = disk.size(&file)?;
-    let mut reader = FrameReader::new(Kind::Segment, file, size, 0, first);
+    let mut reader = FrameReader::new(Kind::Segment, file, size, 0, first).skipping_unreadable();
     // An older release may have written the segment, with another header and so under another seed.
     let header = Header::decode(Kind::Segment, reader.bytes(disk, 0, HEADER_SIZE)?);
     let header = header.unwrap_or_else(|| Header::new(Kind::Segment, owner, first));
@@ -478,7 +480,13 @@ fn repair<D: Disk>(
     // The newest checkpoint may have lost entries that an older one still has.
     let all = findings.iter().any(|finding| finding.file.starts_with("checkpoint"));
     let mut files = Files::of(&names, all);
-    let (records, bytes, next) = salvage(disk, owner, &mut files)?;
+    let (records, bytes, next) = match salvage(disk, owner, &mut files, Sources::default()) {
+        Err(error) if error.full && identity.home.others() > 0 => {
+            let sources = Sources::if_each_fits(disk, &files).ok_or(error)?;
+            salvage(disk, owner, &mut files, sources)?
+        }
+        salvaged => salvaged?,
+    };
     if let Found::Broken(finding) = found {
         findings.insert(0, finding.clone());
     }
@@ -500,6 +508,7 @@ fn salvage<D: Disk>(
     disk: &mut D,
     owner: Owner,
     files: &mut Files<D::File>,
+    mut sources: Sources,
 ) -> Result<(u64, u64, Seq), DiskError> {
     // The header contains the start, which is known only after a scan. So everything is read twice.
     let nothing = &mut |_: &mut D, _: Entry<'_>| Ok(());
@@ -508,15 +517,17 @@ fn salvage<D: Disk>(
     let newest = files.checkpoints.last().map_or(Seq(0), |checkpoint| checkpoint.first);
     let next = next.max(newest.next());
     let mut writer = CheckpointWriter::begin(disk, owner, next)?;
-    let (found, mut marked) = (Cell::new(0), 0);
+    let (found, segment, mut marked) = (Cell::new(0), Cell::new(None), 0);
     let count_findings = |scan: &Scan| {
         found.set(scan.findings_count());
+        segment.set(scan.last);
         true
     };
     let mut copy = |disk: &mut D, entry: Entry<'_>| {
         if std::mem::replace(&mut marked, found.get()) < found.get() {
             writer.push(disk, Entry::Gap)?;
         }
+        sources.remove_before(segment.get(), disk, &mut writer)?;
         writer.push(disk, entry)
     };
     let scan = Scan::run_while(disk, owner, files, &mut copy, &mut |_| {}, &count_findings)?;
@@ -550,11 +561,7 @@ fn set_aside<D: Disk>(
 
 /// Removes the files of earlier repairs beyond [`REPAIRS_KEPT`]. Those repairs have copied what was intact in them.
 fn remove_earlier_aside<D: Disk>(disk: &mut D, suffix: &str) -> Result<(), DiskError> {
-    let time_of = |name: &str| {
-        let (file, time) = name.split_once(".damaged-")?;
-        let is_of_repair = file == IDENTITY || Kind::of(file).is_some();
-        time.parse::<u64>().ok().filter(|_| is_of_repair && time != suffix)
-    };
+    let time_of = |name: &str| repair_time(name).filter(|time| time.to_string() != suffix);
     let names = disk.names()?;
     let times = BTreeSet::from_iter(names.iter().filter_map(|name| time_of(name)));
     let Some(&newest_removed) = times.iter().nth_back(REPAIRS_KEPT - 1) else { return Ok(()) };

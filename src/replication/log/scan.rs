@@ -10,7 +10,8 @@
 //!   mark   0   0   2   2       2   5   -> frame 7 says that 5 was synced: damage
 //! ```
 //!
-//! In any other segment each bad frame is damage, because a segment is synced before the next one is created.
+//! In any other segment each bad frame is damage, because a segment is synced before the next one is created. So is a
+//! bad frame before bytes that the disk can't read, because those may have a mark.
 
 use std::fmt;
 
@@ -97,6 +98,8 @@ pub enum Fault {
     SearchAbandoned,
     /// The end of the checkpoint is missing.
     Incomplete,
+    /// The disk can't read this frame, or bytes after it.
+    Unreadable,
 }
 
 impl Fault {
@@ -143,6 +146,7 @@ impl fmt::Display for Fault {
                 write!(f, "damaged, and too much behind it looks like a frame")
             }
             Self::Incomplete => write!(f, "damaged: the end of the checkpoint is missing"),
+            Self::Unreadable => write!(f, "damaged: the disk reports a read error"),
         }
     }
 }
@@ -315,6 +319,11 @@ fn synced_up_to(head: &FrameHead) -> Seq {
     if head.is_clean_end() { head.seq.previous() } else { head.mark }
 }
 
+/// Returns what is wrong with the bad frame at the reader's position.
+const fn fault_at<F>(reader: &FrameReader<F>) -> Fault {
+    if reader.has_unreadable_ahead() { Fault::Unreadable } else { Fault::Bad }
+}
+
 struct Scanner<'a, 'b, D: Disk> {
     disk: &'a mut D,
     owner: Owner,
@@ -361,7 +370,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
             None => source.open(self.disk, kind)?,
         };
         let size = self.disk.size(&file)?;
-        let mut reader = FrameReader::new(kind, file, size, 0, next);
+        let mut reader = FrameReader::new(kind, file, size, 0, next).skipping_unreadable();
         let bytes = reader.bytes(self.disk, 0, HEADER_SIZE)?;
         let Some(header) = Header::decode(kind, bytes) else {
             self.guess_seed(kind, first, &mut reader, true)?;
@@ -451,7 +460,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
                 Step::End => break,
                 Step::Bad => {
                     ended = true;
-                    self.find(kind, first, reader.at(), reader.next(), Fault::Bad);
+                    self.find(kind, first, reader.at(), reader.next(), fault_at(&reader));
                     if !self.resume(kind, first, &mut reader)? {
                         break;
                     }
@@ -507,7 +516,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
                     if reader.has_appeared(self.disk)? {
                         continue;
                     }
-                    self.find(kind, first, offset, seq, Fault::Bad);
+                    self.find(kind, first, offset, seq, fault_at(&reader));
                     if !self.resume(kind, first, &mut reader)? {
                         return Ok(());
                     }
@@ -540,6 +549,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
             }
         }
         reader.go(at, seq);
+        whole |= reader.has_unreadable_ahead() && !planted(Mutant::UnreadableAsTail);
         Ok(whole && !planted(Mutant::DamageAsTail))
     }
 

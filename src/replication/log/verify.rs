@@ -16,7 +16,7 @@ use super::{
 };
 use base::{
     members::{ClusterIdentity, Configuration},
-    record::Version,
+    record::{Ballot, Version},
 };
 
 /// Number of attempts to open all files before one of them is removed. Checkpoints take seconds, opening takes
@@ -196,6 +196,26 @@ fn open_each<D: Disk>(disk: &mut D, files: &mut Files<D::File>) -> Result<(), (S
 pub fn owner_of_files<D: Disk>(disk: &mut D) -> Option<Owner> {
     let files = Files::of(&disk.names().ok()?, false);
     any_owner(disk, &files).ok().filter(|owner| *owner != Owner::NOBODY)
+}
+
+/// Returns what a lost identity file said, according to the log. Returns `None` unless the members have changed,
+/// because only then does the log list them.
+pub fn home_of_files<D: Disk>(disk: &mut D) -> Option<Home> {
+    let Owner { cluster, node, slots } = owner_of_files(disk)?;
+    let mut newest: Option<Configuration> = None;
+    let mut visit = |entry: Entry<'_>| {
+        if let Entry::Configuration { ballot, configuration } = entry
+            && ballot == Ballot::NONE
+            && let Some(found) = Configuration::decode(configuration)
+            && found.cluster == cluster
+            && newest.as_ref().is_none_or(|newest| newest.epoch < found.epoch)
+        {
+            newest = Some(found);
+        }
+    };
+    verify(disk, &mut visit, &mut |_| {}).ok()?;
+    let members = newest.as_ref()?.names();
+    Some(Home { cluster, node, slots, members, configuration: newest })
 }
 
 /// Returns the owner according to the file headers, for a directory without a readable identity file.

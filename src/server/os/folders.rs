@@ -35,8 +35,13 @@ pub fn create_data_directory(path: &Path) -> io::Result<()> {
 
 /// Makes the names in a directory durable. Some network shares have no such call, and leave that to their server.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
+    sync_open_directory(&File::open(path)?, path)
+}
+
+/// Like [`sync_directory`], for one that was opened at `path`.
+pub(crate) fn sync_open_directory(directory: &File, path: &Path) -> io::Result<()> {
     static WARNING: Once = Once::new();
-    match File::open(path)?.sync_all() {
+    match directory.sync_all() {
         Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {
             WARNING.call_once(|| {
                 tracing::warn!(

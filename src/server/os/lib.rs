@@ -27,7 +27,12 @@ mod system;
 mod tokens;
 
 pub use bucket::{Bucket, S3Archive, S3Files};
-pub use disk::{directory::Directory, dump_thread::DumpFiles, free_space::has_spare_room};
+pub use disk::{
+    directory::{Directory, is_medium_error},
+    dump_thread::DumpFiles,
+    free_space::has_spare_room,
+    open_directory::{AtPath, OpenDirectory},
+};
 pub use feeder::Feed;
 pub use folders::{
     PRIVATE_DIR_MODE, PRIVATE_FILE_MODE, create_data_directory, create_private, sync_directory,

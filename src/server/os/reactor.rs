@@ -282,7 +282,8 @@ impl Reactor {
 
     /// See [`Node::enable_dumps`].
     pub fn enable_dumps(&mut self, files: Box<dyn DumpFiles>, dumped: Dumped) -> io::Result<()> {
-        self.dumps = Some(DumpThread::start(files, &self.stopper)?);
+        let data = self.disk.as_ref().map(|disk| disk.directory.clone());
+        self.dumps = Some(DumpThread::start(files, data, &self.stopper)?);
         self.node.enable_dumps(self.clock.now(), dumped);
         Ok(())
     }
@@ -746,7 +747,7 @@ fn start_disk(
 ) -> Result<DiskThreads, NodeError> {
     let mut disk = DiskThreads::start(directory, appender, options.fsync, stopper)?;
     if let Some(root) = &options.archive {
-        disk.start_archive(&options.path, root, options.archive_interval, clock)?;
+        disk.start_archive(root, options.archive_interval, clock)?;
     }
     Ok(disk)
 }

@@ -1,10 +1,13 @@
 //! Redis' files: what a server writes there, and what it does with those that it finds.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::process::CommandExt as _, path::Path, process::Command, time::Duration};
 
 use super::{Place, append_only, ready, stop};
-use crate::common::{
-    Client, Process, free_ports, installed, program_in, quorate, run_with_input, wait_until,
+use crate::{
+    common::{
+        Client, Process, free_ports, installed, program_in, quorate, run_with_input, wait_until,
+    },
+    damage::{build_library, flip, spoil},
 };
 
 const BASE: &str = "appendonlydir/appendonly.aof.1.base.rdb";
@@ -403,4 +406,113 @@ fn an_upgrade_keeps_the_data_and_the_stored_users() {
         stop(server);
     }
     assert_eq!(place.named(".", "dump.rdb.imported-").len(), 1);
+}
+
+#[test]
+fn damage_to_the_files_for_redis_changes_no_key() {
+    const MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
+    let cut = |path: &Path| {
+        let bytes = fs::read(path).unwrap();
+        fs::write(path, &bytes[..bytes.len() * 2 / 3]).unwrap();
+    };
+    let value = Vec::from_iter((0..500).map(|number| number.to_string())).concat();
+    let aof = "--appendonly yes";
+    for (flags, name, is_killed) in [
+        ("", "dump.rdb", false),
+        ("", "dump.rdb", true),
+        (aof, BASE, false),
+        (aof, BASE, true),
+        (aof, MANIFEST, false),
+    ] {
+        for damage in [flip as fn(&Path), cut] {
+            let place = Place::new();
+            let server = place.start(flags);
+            assert_eq!(place.ask(&format!("SET large {value}; SAVE; SET k new")), "OK; OK; OK");
+            if flags == aof {
+                place.wait_for_placeholder(BASE);
+                wait_until("its manifest", || place.path(MANIFEST).exists());
+            }
+            if is_killed {
+                drop(server)
+            } else {
+                stop(server)
+            }
+            damage(&place.path(name));
+            // The first start leaves the damaged file there.
+            drop(place.start(flags));
+            let server = place.start(flags);
+            assert_eq!(place.ask("GET k"), "new", "{flags} {name} {is_killed}");
+            stop(server);
+            fs::remove_dir_all(place.path("quorate-data")).unwrap();
+            let _server = place.start(flags);
+            assert_eq!(place.ask("GET k"), "new", "the stop has replaced {name}");
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+fn a_read_error_in_the_files_for_redis_changes_no_key() {
+    for (is_append_only, folder, prefix) in [
+        ("no", ".", "dump.rdb"),
+        ("no", "quorate-data", "redis-files-"),
+        ("yes", "appendonlydir", "appendonly.aof.1"),
+        ("yes", "appendonlydir", "appendonly.aof.manifest"),
+    ] {
+        let (place, flags) = (Place::new(), format!("--appendonly {is_append_only}"));
+        let server = place.start(&flags);
+        assert_eq!(place.ask("SET k v; SAVE"), "OK; OK");
+        stop(server);
+        spoil(&place.path(folder).join(&place.named(folder, prefix)[0]));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command.arg0("redis-server").current_dir(&place.folder);
+        command.env("LD_PRELOAD", build_library("bad_sector.c", place.folder.path()));
+        command.args(format!("--bind 127.0.0.1 --port {} {flags}", place.port).split(' '));
+        let server = ready(Process::spawn(command));
+        wait_until(prefix, || server.logged().contains("is damaged"));
+        assert_eq!(place.ask("GET k"), "v");
+        stop(server);
+    }
+}
+
+#[test]
+fn a_changed_digit_in_the_record_does_not_bring_an_older_snapshot_back() {
+    let place = Place::new();
+    let server = place.start("");
+    assert_eq!(place.ask("SET k old; SAVE; SET k new"), "OK; OK; OK");
+    drop(server);
+    let record = place.path("quorate-data").join(&place.named("quorate-data", "redis-files-")[0]);
+    let mut text = fs::read_to_string(&record).unwrap().into_bytes();
+    let hash_end = text.windows(9).position(|it| it == br#","origin""#).expect("a snapshot");
+    text[hash_end - 1] ^= 1;
+    fs::write(&record, text).unwrap();
+
+    let dump = fs::File::options().write(true).open(place.path("dump.rdb")).unwrap();
+    let written = dump.metadata().unwrap().modified().unwrap();
+    dump.set_modified(written + Duration::from_secs(3600)).unwrap();
+    place.expect_refusal("", "Redis' files have changed since");
+    dump.set_modified(written).unwrap();
+    let server = place.start("");
+    wait_until("a warning", || server.logged().contains("is damaged, and is written again"));
+    assert_eq!(place.ask("GET k"), "new");
+}
+
+#[test]
+fn a_stop_does_not_save_into_a_dir_that_was_renamed_into_place() {
+    let place = Place::new();
+    let (dir, good) = (place.path("dir"), place.path("good"));
+    let elsewhere = format!("--data {}", place.path("data").display());
+    for data in ["", &elsewhere] {
+        [&dir, &good].into_iter().for_each(|folder| fs::create_dir(folder).unwrap());
+        fs::write(good.join("dump.rdb"), "good").unwrap();
+        let mut server = place.start(&format!("--dir {} {data}", dir.display()));
+        assert_eq!(place.ask("SET stray 1"), "OK");
+        fs::rename(&dir, place.path(&format!("stray-{}", data.len()))).unwrap();
+        fs::rename(&good, &dir).unwrap();
+        server.signal("TERM");
+        assert_eq!(server.wait().code(), Some(3));
+        assert_eq!(place.named("dir", ""), ["dump.rdb"]);
+        assert_eq!(fs::read(dir.join("dump.rdb")).unwrap(), b"good");
+        fs::remove_dir_all(&dir).unwrap();
+    }
 }

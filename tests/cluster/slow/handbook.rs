@@ -211,10 +211,7 @@ fn the_same_steps_undo_a_flush_of_two_shards() {
 pub(crate) fn nodes_with_slow_disks() -> Nodes {
     // The test expects one leader throughout, also on a busy machine.
     let mut nodes = Nodes::prepare(3, &["--suspect-timeout", "2s"]);
-    let library = nodes.data.path().join("slow_disk.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/slow_disk.c");
-    let built = Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status();
-    assert!(built.expect("a C compiler, as for the build").success());
+    let library = crate::damage::build_library("slow_disk.c", nodes.data.path());
     for node in 0..3 {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
         command.args(nodes.args(node)).env("LD_PRELOAD", &library);

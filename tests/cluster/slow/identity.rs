@@ -4,6 +4,8 @@ use std::{fs, path::Path, process::Command};
 
 use crate::{
     common::{Client, answers, quorate, wait_for, wait_for_strong, wait_until},
+    damage::flip,
+    directory::files,
     fleet::{Fleet, change, name, names, wait_for_members},
 };
 
@@ -85,6 +87,34 @@ fn mix_in_an_earlier_cluster(grows: bool) {
     wait_until("a node that answers", || answers(c));
     wait_for_strong(c);
     assert_eq!(info(c, "cluster_identity"), Some(running));
+}
+
+#[test]
+fn a_directory_of_an_earlier_cluster_is_refused_although_its_first_frame_is_damaged() {
+    let mut fleet = Fleet::found(3, &[]);
+    let [a, b, c, ..] = fleet.ports[..] else { unreachable!() };
+    (0..3).for_each(|db| client(c, db).wait_for("SET k earlier", "OK"));
+    assert_eq!(client(c, 0).ask("SAVE"), "OK");
+    stop(&mut fleet, c);
+    flip(&files(&fleet.directory(c), "checkpoint-")[0]);
+    fs::rename(fleet.directory(c), fleet.directory(0)).expect("it is ours");
+    [a, b].into_iter().for_each(|port| fleet.wipe(port));
+    [a, b, c].into_iter().for_each(|port| fleet.restart(port));
+    wait_for_members(&[a, b, c]);
+    let running = wait_for("a cluster", || info(a, "cluster_identity"));
+
+    fleet.wipe(c);
+    fs::rename(fleet.directory(0), fleet.directory(c)).expect("it is ours");
+    for _ in 0..2 {
+        fleet.restart(c);
+        let said = "this node serves no data: its data directory is of a cluster that formed";
+        wait_until("a displaced node", || fleet.running[&c].logged().contains(said));
+        stop(&mut fleet, c);
+    }
+    (0..3).for_each(|db| client(a, db).wait_for("GET k", "Not Found"));
+    let verified = quorate(&["verify", &fleet.directory(c).display().to_string()]).stdout;
+    assert!(verified.contains("data is missing") && !verified.contains(&running), "{verified}");
+    assert_eq!(files(&fleet.directory(c), "checkpoint-").len(), 2, "the damaged one is kept");
 }
 
 #[test]

@@ -190,7 +190,7 @@ fn a_full_disk_is_an_error_and_with_room_again_nothing_is_missing() {
 }
 
 #[test]
-fn what_cannot_be_read_is_no_damage() {
+fn a_disk_that_reads_nothing_has_no_damage() {
     let mut world = World::play(MemoryDisk::default(), SCRIPTS[1], SEGMENT_SIZE);
     world.disk.set_fault(Some(InjectedFault::ReadFails));
     let error = replay(&mut world.disk, &Mode::Normal).map(|_| ()).expect_err("unreadable");

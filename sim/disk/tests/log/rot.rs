@@ -1,11 +1,11 @@
 //! Tests bit rot in files that were synced long ago, and what a repair can save. Replay must never return a wrong
 //! entry, or cut the log below a mark (the highest frame that a later frame records as synced).
 
-use log::{Fault, Finding, Mode, OpenError, Scrubber, Seq, recovered};
-use quorate_disk::{Fate, InjectedFault, MemoryDisk, verify};
+use log::{CheckpointWriter, Fault, Finding, Mode, OpenError, Scrubber, Seq, recovered};
+use quorate_disk::{Fate, InjectedFault, MemoryDisk, SECTOR_SIZE, verify};
 
 use super::{
-    Replayed, number, reopen, replay,
+    Replayed, entry, home, number, put, reopen, replay,
     world::{Loss, SCRIPTS, World},
 };
 
@@ -309,4 +309,132 @@ fn the_files_of_three_repairs_are_kept() {
     aside.retain(|name| name.contains("damaged"));
     let kept = [10, 11, 12].map(|time| format!("identity.damaged-{time}"));
     assert_eq!(aside, [&kept[..], &["notes.damaged-1".to_owned()]].concat());
+}
+
+#[test]
+fn an_unreadable_sector_is_damage_that_a_repair_leaves_out() {
+    for script in 0..SCRIPTS.len() {
+        let (_, disk) = played(script);
+        let (_, whole) = reopen(&mut disk.clone());
+        for (name, bytes) in files(&disk) {
+            for at in (0..bytes.len()).step_by(SECTOR_SIZE) {
+                let mut disk = disk.clone();
+                disk.spoil_sector(&name, at);
+                let Err(OpenError::Damage(findings)) = replay(&mut disk, &Mode::Normal) else {
+                    panic!("{name} at {at} is not reported as damage");
+                };
+                assert_eq!(findings[0].file, name);
+                assert_eq!(
+                    verify(&mut disk, &mut |_| {}).expect("it works").findings[0].file,
+                    name
+                );
+                let (opened, shown) = replay(&mut disk, &repair()).expect("a repair");
+                assert!(opened.report.lost());
+                assert!(shown.iter().all(|entry| whole.contains(entry)), "{name} at {at}");
+                assert_eq!(reopen(&mut disk).1, shown);
+            }
+        }
+    }
+}
+
+#[test]
+#[should_panic(expected = "is not reported as damage")]
+fn unreadable_as_tail() {
+    use base::probe::{Mutant, plant};
+    plant(Some(Mutant::UnreadableAsTail));
+    an_unreadable_sector_is_damage_that_a_repair_leaves_out();
+}
+
+#[test]
+fn a_repair_keeps_the_frames_around_an_unreadable_sector() {
+    let mut disk = MemoryDisk::default();
+    let mut appender = reopen(&mut disk).0.appender;
+    (0..100).for_each(|number| put(&mut appender, &mut disk, number, false));
+    appender.sync(&mut disk).expect("healthy");
+    let (name, bytes) = files(&disk).pop().expect("a log");
+    disk.spoil_sector(&name, bytes.len() / 2);
+    let (_, shown) = replay(&mut disk, &repair()).expect("a repair");
+    assert!((85..100).contains(&shown.len()), "{}", shown.len());
+    assert_eq!((shown[0].0, shown[shown.len() - 1].0), (0, 99));
+}
+
+#[test]
+fn only_a_member_may_give_up_its_damaged_files() {
+    let (_, mut disk) = played(1);
+    for name in ["notes.damaged-1", "identity.damaged-10", "log-0000000000000001.damaged-9"] {
+        disk.put(name, b"damaged");
+    }
+    let names = log::damaged::expendable(&mut disk).expect("healthy");
+    assert_eq!(names, ["log-0000000000000001.damaged-9", "identity.damaged-10"]);
+    let alone = base::members::Members::single(9000).configuration().clone();
+    let mut single = MemoryDisk::default();
+    let home = log::Home { node: alone.members[0].id, members: alone.names(), ..home() };
+    quorate_disk::open(&mut single, &home, 1, &Mode::Normal, &mut |_| {}, &mut |_| {})
+        .expect("new");
+    single.put("identity.damaged-10", b"damaged");
+    assert_eq!(log::damaged::expendable(&mut single), Ok(Vec::new()));
+}
+
+/// Returns a disk with a checkpoint and two segments, of which the file at `index` is damaged.
+fn with_large_files(index: usize) -> MemoryDisk {
+    const ENTRIES: u64 = 400;
+    let mut disk = MemoryDisk::default();
+    let mut appender = reopen(&mut disk).0.appender;
+    let entries = |file: u64| (file * ENTRIES..(file + 1) * ENTRIES).flat_map(|n| entry(n, 1));
+    let mut writer = CheckpointWriter::begin(&mut disk, home().owner(), Seq(1)).expect("healthy");
+    writer.write(&mut disk, &Vec::from_iter(entries(0))).expect("healthy");
+    writer.finish(&mut disk).expect("healthy");
+    for number in ENTRIES..3 * ENTRIES {
+        put(&mut appender, &mut disk, number, number == 2 * ENTRIES);
+        appender.sync(&mut disk).expect("healthy");
+    }
+    let mut all = files(&disk);
+    all.retain(|(name, _)| name != "identity");
+    let (name, mut bytes) = all.swap_remove(index);
+    bytes[100_000] ^= 1;
+    disk.put(&name, &bytes);
+    disk
+}
+
+#[test]
+fn a_repair_needs_room_only_for_the_largest_file() {
+    for index in 0..3 {
+        let mut disk = with_large_files(index);
+        let (_, saved) = replay(&mut disk.clone(), &repair()).expect("a repair with room");
+        let before = files(&disk);
+        let largest = before.iter().map(|(_, bytes)| bytes.len()).max().expect("files");
+
+        let mut small = disk.clone();
+        small.set_free_space(largest - 1);
+        let refusal = replay(&mut small, &repair()).map(|_| ());
+        assert!(matches!(refusal, Err(OpenError::Disk(error)) if error.full));
+        assert!(before.iter().all(|(name, _)| small.bytes(name).is_some()));
+
+        disk.set_free_space(largest * 2);
+        for at in disk.changes() + 1.. {
+            let mut crashed = disk.clone();
+            crashed.set_fault(Some(InjectedFault::Crash(at)));
+            let outcome = replay(&mut crashed, &repair());
+            for loss in Loss::FEW {
+                let mut disk = crashed.clone();
+                loss.inflict(&mut disk);
+                disk.set_free_space(usize::MAX);
+                let (opened, mut shown) = replay(&mut disk, &repair()).expect("a second repair");
+                shown.sort_unstable();
+                shown.dedup();
+                assert!(opened.report.lost() && shown == saved, "a crash loses intact entries");
+            }
+            if crashed.changes() < at {
+                assert_eq!(outcome.expect("a repair without a crash").1, saved);
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+#[should_panic(expected = "a crash loses intact entries")]
+fn removes_unsaved_sources() {
+    base::probe::plant(Some(base::probe::Mutant::RemovesUnsavedSources));
+    a_repair_needs_room_only_for_the_largest_file();
 }

@@ -2,6 +2,7 @@
 
 use base::{
     members::{Members, Votes},
+    probe::{Mutant, plant},
     protocol::Protocol,
     record::NodeId,
     rng::Rng,
@@ -242,6 +243,25 @@ fn a_member_that_lost_even_the_record_of_the_bootstrap_must_recover() {
     assert_eq!(three.statuses()[1], Status::Bootstrapping(NotVoting::Empty));
     three.connect(&[(0, 1)]);
     assert_eq!(three.statuses()[1], Status::Recovering(NotVoting::Empty));
+}
+
+#[test]
+fn a_damaged_directory_of_an_earlier_cluster_is_known_by_its_id() {
+    let running = Three::bootstrapped().members[0].cluster.provenance();
+    // The member's directory has the id 101. A newer one has replaced it.
+    for (directory_id, is_foreign) in [(50, true), (101, false), (500, false)] {
+        let damaged = Member::start(1, 3, None, &directory(directory_id, Loss::More));
+        let theirs = damaged.cluster.provenance();
+        assert_eq!(running.is_foreign(id(0), (id(1), &theirs)), is_foreign, "id {directory_id}");
+        assert_eq!(theirs.is_foreign(id(1), (id(0), &running)), is_foreign);
+    }
+}
+
+#[test]
+#[should_panic(expected = "id 50")]
+fn hides_own_directory() {
+    plant(Some(Mutant::HidesOwnDirectory));
+    a_damaged_directory_of_an_earlier_cluster_is_known_by_its_id();
 }
 
 #[test]

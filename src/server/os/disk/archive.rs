@@ -20,6 +20,7 @@ use super::{
     directory::{Directory, unix_ms},
     log_thread::lock,
     mount,
+    open_directory::AtPath,
     retention::{Retention, Trimmed},
 };
 use base::time::Millis;
@@ -58,10 +59,13 @@ struct Progress {
 }
 
 impl ArchiveThread {
-    /// Starts to copy the data directory `data` into a subfolder of `root`.
-    pub(super) fn start(data: &Path, root: &Path, retention: Arc<Retention>) -> io::Result<Self> {
-        // The thread may outlive its node, so it must not hold the lock of the data directory.
-        let mut source = Directory::open_read_only(data).map_err(io::Error::other)?;
+    /// Starts to copy the data directory into a subfolder of `root`.
+    pub(super) fn start(
+        data: &Directory,
+        root: &Path,
+        retention: Arc<Retention>,
+    ) -> io::Result<Self> {
+        let mut source = data.reader();
         let folder = root.join(folder_name(&mut source).map_err(io::Error::other)?);
         let progress = Progress { current_at: Instant::now(), failure: None, is_allowed: false };
         let progress = Arc::new(Mutex::new(progress));
@@ -162,7 +166,9 @@ impl Copier {
         if !lock(&self.progress).is_allowed {
             return self.check_root().map(|()| Stepped::Detached);
         }
-        let attached = self.attached.take().map_or_else(|| self.attach(), Ok)?;
+        let is_in_place = |(archive, _): &(Directory, _)| archive.held().at_path() == AtPath::Same;
+        let attached =
+            self.attached.take().filter(is_in_place).map_or_else(|| self.attach(), Ok)?;
         let (archive, archiver) = self.attached.insert(attached);
         let stepped = archiver.step(&mut self.source, archive, SLICE)?;
         if stepped != Stepped::Detached && self.trimmed.is_none_or(|at| self.retention.is_due(at)) {
@@ -178,7 +184,7 @@ impl Copier {
     }
 
     fn check_mount(&self) -> Result<(), String> {
-        self.folder.parent().map_or(Ok(()), |root| mount::check(self.source.path(), root))
+        self.folder.parent().map_or(Ok(()), |root| mount::check(self.source.held(), root))
     }
 
     fn check_root(&self) -> Result<(), DiskError> {

@@ -2,33 +2,41 @@
 
 use std::{
     fmt::Debug,
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io::{self, ErrorKind, IoSlice},
-    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use rustix::{fs::OFlags, io::Errno};
+use tracing::warn;
+
 use super::{
     free_space::{FreeSpace, is_full},
-    ownership::{IDENTITY, LOCK, Ownership},
+    open_directory::{AtPath, OpenDirectory, is_gone},
+    ownership::{IDENTITY, LOCK, Ownership, Purpose, Replaced, is_live},
     page_cache::CachedRange,
 };
-use crate::folders::{PRIVATE_FILE_MODE, create_data_directory, create_private, sync_directory};
+use crate::folders::{create_private, sync_directory};
 use log::{
-    Disk, DiskError, Stat,
+    Disk, DiskError, Stat, damaged,
     kept::{self, Kept, Policy},
 };
 
 /// The folder for the data of a removed member, and its name until it is complete.
 const REMOVED: &str = "removed";
 const UNFINISHED_REMOVED: &str = "removed.tmp";
+/// How much of a file is dropped from the cache, so that reading its first byte needs the disk.
+const PROBE_SIZE: u64 = 4 * 1024 * 1024;
+/// The action of the error that other data are at the path of a directory. The disk has not failed.
+pub(crate) const REPLACED: &str = "go on in";
 
 /// The files of one data directory. Clones share its lock.
 #[derive(Clone, Debug)]
 pub struct Directory {
-    path: PathBuf,
+    held: OpenDirectory,
     /// The lock, held until the last clone is dropped or the process ends. `None` if the directory is opened read-only.
     ownership: Option<Arc<Mutex<Ownership>>>,
     when_full: WhenFull,
@@ -47,9 +55,9 @@ pub(super) trait FreeBlocks: Debug + Send + Sync {
 #[derive(Clone, Debug)]
 enum WhenFull {
     Fail,
-    /// The write removes history, and fails when none is left.
+    /// The write removes damaged files and history, and fails when none are left.
     GiveUpHistory,
-    /// The write uses the ballast, then removes history, and waits for space when none is left.
+    /// The write uses the ballast, then removes damaged files and history, and waits for space when none are left.
     Wait(Arc<FreeSpace>),
 }
 
@@ -62,32 +70,28 @@ pub struct OpenFile {
 }
 
 impl Directory {
-    fn new(path: &Path, when_full: WhenFull) -> Self {
-        Self {
-            path: path.to_owned(),
-            ownership: None,
-            when_full,
-            trimming: Arc::default(),
-            free_blocks: None,
-        }
+    fn new(held: OpenDirectory, when_full: WhenFull) -> Self {
+        Self { held, ownership: None, when_full, trimming: Arc::default(), free_blocks: None }
     }
 
     /// Opens and locks a directory, creating it if it does not exist.
     pub fn own(path: &Path) -> Result<Self, DiskError> {
-        Self::own_with(path, create_private)
+        Self::own_with(path, Purpose::Other)
     }
 
     /// Like [`Self::own`], for the data directory of the node in this process.
     pub fn own_data(path: &Path) -> Result<Self, DiskError> {
-        Self::own_with(path, create_data_directory)
+        Self::own_with(path, Purpose::Data)
     }
 
-    fn own_with(path: &Path, create: fn(&Path) -> io::Result<()>) -> Result<Self, DiskError> {
-        let mut directory = Self::new(path, WhenFull::GiveUpHistory);
+    fn own_with(path: &Path, purpose: Purpose) -> Result<Self, DiskError> {
+        let failed = |action, error| disk_error(action, path, &error);
         let made = ancestors(path).take_while(|folder| !folder.exists()).count();
-        create(path).map_err(|e| directory.error("create", "", &e))?;
-        sync_parents(path, made).map_err(|e| directory.error("sync a parent folder of", "", &e))?;
-        let ownership = Ownership::take(path, create).map_err(|error| match error.kind() {
+        purpose.create(path).map_err(|e| failed("create", e))?;
+        sync_parents(path, made).map_err(|e| failed("sync a parent folder of", e))?;
+        let held = OpenDirectory::new(path).map_err(|e| failed("open", e))?;
+        let mut directory = Self::new(held.clone(), WhenFull::GiveUpHistory);
+        let ownership = Ownership::take(held, purpose).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => directory.error("lock", "", &error),
             _ => directory.error("lock", LOCK, &error),
         })?;
@@ -97,28 +101,49 @@ impl Directory {
 
     /// Opens a directory read-only, without taking the lock.
     pub fn open_read_only(path: &Path) -> Result<Self, DiskError> {
-        let directory = Self::new(path, WhenFull::Fail);
-        fs::read_dir(path).map_err(|e| directory.error("read", "", &e))?;
-        Ok(directory)
+        let held = OpenDirectory::new(path).map_err(|e| disk_error("read", path, &e))?;
+        Ok(Self::new(held, WhenFull::Fail))
+    }
+
+    /// Returns a read-only clone that does not hold the lock, for a thread that may outlive its node.
+    pub(super) fn reader(&self) -> Self {
+        Self::new(self.held.clone(), WhenFull::Fail)
     }
 
     pub fn path(&self) -> &Path {
-        &self.path
+        self.held.path()
+    }
+
+    pub(super) const fn held(&self) -> &OpenDirectory {
+        &self.held
+    }
+
+    /// Fails unless the path leads to this directory, as work by path needs it. A deleted directory is made again.
+    pub(crate) fn check_path(&self) -> Result<(), DiskError> {
+        self.restore()?;
+        match self.held.at_path() {
+            AtPath::Same => Ok(()),
+            AtPath::Another | AtPath::Nothing => {
+                Err(self.error("use", "", &io::Error::other("it has been moved or unmounted")))
+            }
+        }
     }
 
     /// Moves the data of a removed member to a subfolder, in place of any earlier such data, and deletes its history.
     /// Returns that folder. If this is interrupted, the identity file is still there, and it can be repeated.
     pub fn set_aside(&mut self) -> Result<PathBuf, DiskError> {
-        let (unfinished, folder) = (self.path.join(UNFINISHED_REMOVED), self.path.join(REMOVED));
+        self.check_path()?;
+        let path = self.path().to_owned();
+        let (unfinished, folder) = (path.join(UNFINISHED_REMOVED), path.join(REMOVED));
         let current = Vec::from_iter(kept::list(self)?.into_iter().filter(|file| !file.is_old));
         let move_files = || {
             create_private(&unfinished)?;
             for file in &current {
                 self.ownership().into_iter().for_each(|mut it| it.on_unnamed(&file.name));
-                fs::rename(self.path.join(&file.name), unfinished.join(&file.name))?;
+                fs::rename(path.join(&file.name), unfinished.join(&file.name))?;
             }
             let identity = unfinished.join("identity");
-            fs::copy(self.path.join("identity"), &identity)?;
+            fs::copy(path.join("identity"), &identity)?;
             File::open(identity)?.sync_all()?;
             sync_directory(&unfinished)?;
             if folder.exists() {
@@ -153,22 +178,28 @@ impl Directory {
         kept::trim(&mut self.clone(), policy, now_ms)
     }
 
-    /// Makes the lock and the identity file again if they were deleted. Returns true once if segments or checkpoints
-    /// were deleted, so that only a new checkpoint makes the directory complete.
+    /// Makes the lock and the identity file again if they were deleted. Fails with the action [`REPLACED`] if other
+    /// data are at the path.
+    pub(super) fn restore(&self) -> Result<(), DiskError> {
+        let restored = self.ownership().map_or(Ok(()), |mut ownership| ownership.restore());
+        restored.map_err(|e| self.error("restore the deleted", "", &e))
+    }
+
+    /// Calls [`Directory::restore`]. Returns true once if segments or checkpoints were deleted, so that only a new
+    /// checkpoint makes the directory complete.
     pub(super) fn take_lost_files(&self) -> Result<bool, DiskError> {
-        let Some(mut ownership) = self.ownership() else { return Ok(false) };
-        ownership.restore(&self.path).map_err(|e| self.error("restore the deleted", "", &e))?;
-        Ok(ownership.take_lost_files())
+        self.restore()?;
+        Ok(self.ownership().is_some_and(|mut ownership| ownership.take_lost_files()))
     }
 
     /// Writes the identity file again, from memory. Returns whether that has worked.
     pub(super) fn rewrite_identity(&self) -> bool {
-        self.ownership().is_some_and(|ownership| ownership.write_identity(&self.path).is_ok())
+        self.ownership().is_some_and(|ownership| ownership.write_identity().is_ok())
     }
 
     /// Whether the next [`Directory::take_lost_files`] will return true.
     pub(super) fn has_lost_files(&self) -> bool {
-        self.ownership().is_some_and(|mut it| it.restore(&self.path).is_ok() && it.has_lost_files())
+        self.ownership().is_some_and(|mut it| it.restore().is_ok() && it.has_lost_files())
     }
 
     fn ownership(&self) -> Option<MutexGuard<'_, Ownership>> {
@@ -177,12 +208,21 @@ impl Directory {
 
     fn retry_if_deleted<T>(&self, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         match operation() {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                self.ownership().ok_or(error)?.restore(&self.path)?;
+            Err(error) if is_gone(&error) => {
+                self.ownership().ok_or(error)?.restore()?;
                 operation()
             }
             other => other,
         }
+    }
+
+    /// Removes the oldest of the [damaged files](damaged) that may go. Returns whether there was one.
+    pub(super) fn give_up_damaged(&self) -> bool {
+        let mut disk = self.clone();
+        let oldest = damaged::expendable(&mut disk).unwrap_or_default().into_iter().next();
+        let Some(name) = oldest.filter(|name| disk.remove(name).is_ok()) else { return false };
+        warn!("removed {name}, which a repair had set aside, because the disk is short of room");
+        true
     }
 
     fn give_up_history(&self) -> bool {
@@ -202,7 +242,7 @@ impl Directory {
                 if is_full(&outcome) && ballast.take().is_some_and(FreeSpace::release_ballast) {
                     outcome = operation();
                 }
-                if !is_full(&outcome) || !self.give_up_history() {
+                if !is_full(&outcome) || !(self.give_up_damaged() || self.give_up_history()) {
                     return outcome;
                 }
             }
@@ -214,20 +254,47 @@ impl Directory {
         }
     }
 
+    /// Whether the disk still reads another file of the node. If not, the whole disk has failed, which may pass.
+    fn can_read_other_than(&self, failed: &str) -> bool {
+        let can_read = |name: &String| {
+            self.held.open(name, OFlags::RDONLY).is_ok_and(|file| {
+                crate::system::drop_cached_pages(&file, PROBE_SIZE);
+                matches!(file.read_at(&mut [0], 0), Ok(1))
+            })
+        };
+        let is_other = |name: &&String| *name != failed && (*name == IDENTITY || is_live(name));
+        self.held.names().unwrap_or_default().iter().filter(is_other).any(can_read)
+    }
+
+    /// Runs a change of names. Only the owner may make one.
+    fn change<T>(&self, change: impl FnOnce(&mut Ownership) -> io::Result<T>) -> io::Result<T> {
+        change(&mut *self.ownership().ok_or(ErrorKind::ReadOnlyFilesystem)?)
+    }
+
     fn error(&self, action: &'static str, name: &str, error: &io::Error) -> DiskError {
-        DiskError {
-            action,
-            file: match name {
-                "" => self.path.display().to_string(),
-                name => self.path.join(name).display().to_string(),
-            },
-            reason: error.to_string(),
-            full: matches!(
-                error.kind(),
-                ErrorKind::FileTooLarge | ErrorKind::QuotaExceeded | ErrorKind::StorageFull
-            ),
+        match name {
+            _ if Replaced::is_cause_of(error) => disk_error(REPLACED, self.path(), error),
+            "" => disk_error(action, self.path(), error),
+            name => disk_error(action, &self.path().join(name), error),
         }
     }
+}
+
+fn disk_error(action: &'static str, path: &Path, error: &io::Error) -> DiskError {
+    DiskError {
+        action,
+        file: path.display().to_string(),
+        reason: error.to_string(),
+        full: matches!(
+            error.kind(),
+            ErrorKind::FileTooLarge | ErrorKind::QuotaExceeded | ErrorKind::StorageFull
+        ),
+    }
+}
+
+/// Whether an error may mean a bad sector, or a wrong checksum in the file system.
+pub fn is_medium_error(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::ILSEQ))
 }
 
 pub(super) fn unix_ms(time: SystemTime) -> u64 {
@@ -283,42 +350,29 @@ impl Disk for Directory {
     type File = OpenFile;
 
     fn names(&mut self) -> Result<Vec<String>, DiskError> {
-        let entries = self.retry_if_deleted(|| fs::read_dir(&self.path));
-        let entries = entries.map_err(|e| self.error("read", "", &e))?;
-        let mut names = Vec::new();
-        for entry in entries {
-            let entry = entry.map_err(|e| self.error("read", "", &e))?;
-            // A name that is not UTF-8 is not one of ours.
-            if let Ok(name) = entry.file_name().into_string()
-                && name != LOCK
-            {
-                names.push(name);
-            }
-        }
+        let names = self.retry_if_deleted(|| self.held.names());
+        let mut names = names.map_err(|e| self.error("read", "", &e))?;
+        names.retain(|name| name != LOCK);
         names.sort();
         Ok(names)
     }
 
     fn create(&mut self, name: &str) -> Result<OpenFile, DiskError> {
-        let path = self.path.join(name);
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create_new(true).mode(PRIVATE_FILE_MODE);
-        let file = self.retry_if_deleted(|| self.retry_if_full(|| options.open(&path)));
+        let create = || self.change(|ownership| ownership.create(name));
+        let file = self.retry_if_deleted(|| self.retry_if_full(create));
         let file = file.map_err(|e| self.error("create", name, &e))?;
-        self.ownership().into_iter().for_each(|mut it| it.on_named(name));
         Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
     }
 
     fn open(&mut self, name: &str) -> Result<OpenFile, DiskError> {
-        let path = self.path.join(name);
         // Without the lock we only read, and may have no right to write.
-        let owned = self.ownership.is_some();
+        let flags = if self.ownership.is_some() { OFlags::RDWR } else { OFlags::RDONLY };
         let file = self.retry_if_deleted(|| {
-            let file = OpenOptions::new().read(true).write(owned).open(&path)?;
+            let file = self.held.open(name, flags)?;
             // `FreeBlocks` truncates a file only after it is unlinked, and only with an exclusive lock. So the file is
             // safe if it still exists once we hold a shared lock, or if the file system has no locks.
             let _ = file.try_lock_shared();
-            fs::metadata(&path).map(|_| file)
+            self.held.stat(name).map(|_| file)
         });
         let file = file.map_err(|e| self.error("open", name, &e))?;
         Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
@@ -331,9 +385,10 @@ impl Disk for Directory {
     }
 
     fn stat(&mut self, name: &str) -> Result<Stat, DiskError> {
-        let stat = fs::metadata(self.path.join(name))
-            .and_then(|file| Ok(Stat { size: file.len(), modified_ms: unix_ms(file.modified()?) }));
-        stat.map_err(|e| self.error("read the size of", name, &e))
+        let stat = self.held.stat(name).map_err(|e| self.error("read the size of", name, &e))?;
+        let modified_ms =
+            i128::from(stat.st_mtime) * 1000 + i128::from(stat.st_mtime_nsec) / 1_000_000;
+        Ok(Stat { size: stat.st_size as u64, modified_ms: modified_ms.try_into().unwrap_or(0) })
     }
 
     fn read(&mut self, file: &OpenFile, offset: u64, into: &mut [u8]) -> Result<usize, DiskError> {
@@ -343,6 +398,9 @@ impl Disk for Directory {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                Err(e) if is_medium_error(&e) && self.can_read_other_than(&file.name) => {
+                    return Err(self.error(DiskError::UNREADABLE, &file.name, &e));
+                }
                 Err(e) => return Err(self.error("read", &file.name, &e)),
             }
         }
@@ -379,38 +437,32 @@ impl Disk for Directory {
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
-        let (failed, source) = (|e| self.error("rename", from, &e), self.path.join(from));
-        let identity = (to == IDENTITY).then(|| fs::read(&source)).transpose().map_err(failed)?;
-        self.ownership().into_iter().for_each(|mut it| it.on_unnamed(from));
-        if let Err(error) = fs::rename(source, self.path.join(to)) {
-            self.ownership().into_iter().for_each(|mut it| it.on_named(from));
-            return Err(failed(error));
-        }
-        if let Some(mut ownership) = self.ownership() {
-            ownership.on_named(to);
-            identity.into_iter().for_each(|content| ownership.on_identity(content));
-        }
-        Ok(())
+        self.change(|ownership| ownership.rename(from, to))
+            .map_err(|e| self.error("rename", from, &e))
     }
 
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
-        let path = self.path.join(name);
-        let file = self.free_blocks.as_ref().map(|_| OpenOptions::new().write(true).open(&path));
-        self.ownership().into_iter().for_each(|mut it| it.on_unnamed(name));
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        let file = self.free_blocks.as_ref().map(|_| self.held.open(name, OFlags::WRONLY));
+        // Removing a large file of the history takes long, and a new segment must not wait for that.
+        let removed = if name == IDENTITY || is_live(name) {
+            self.change(|ownership| ownership.remove(name))
+        } else {
+            self.held.remove(name)
+        };
+        match removed {
+            Err(error) if is_gone(&error) => return Ok(()),
             removed => removed.map_err(|e| self.error("remove", name, &e))?,
         }
         // The directory is synced first, so that a power failure can't bring the name back with a truncated file.
         if let (Some(free_blocks), Some(Ok(file))) = (&self.free_blocks, file) {
-            sync_directory(&self.path).map_err(|e| self.error("sync", "", &e))?;
+            self.held.sync().map_err(|e| self.error("sync", "", &e))?;
             free_blocks.free(file);
         }
         Ok(())
     }
 
     fn sync_names(&mut self) -> Result<(), DiskError> {
-        self.retry_if_deleted(|| sync_directory(&self.path)).map_err(|e| self.error("sync", "", &e))
+        self.retry_if_deleted(|| self.held.sync()).map_err(|e| self.error("sync", "", &e))
     }
 }
 

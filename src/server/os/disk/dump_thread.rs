@@ -6,6 +6,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
+use super::directory::Directory;
 use crate::process::stop::Stopper;
 use base::time::Now;
 use node::{DumpPart, Node};
@@ -33,13 +34,18 @@ pub(crate) struct DumpThread {
 }
 
 impl DumpThread {
-    pub(crate) fn start(mut files: Box<dyn DumpFiles>, waker: &Stopper) -> io::Result<Self> {
+    /// Dumps fail while the directory `data` is not at its path, because the files there belong to other data.
+    pub(crate) fn start(
+        mut files: Box<dyn DumpFiles>,
+        data: Option<Directory>,
+        waker: &Stopper,
+    ) -> io::Result<Self> {
         let ((parts, jobs), (reporter, reports)) = (mpsc::channel(), mpsc::channel());
         let waker = waker.clone();
         let thread = thread::Builder::new().name("dump".to_owned()).spawn(move || {
             let mut has_failed = false;
             for part in jobs {
-                let outcome = run(&mut *files, &part, &mut has_failed);
+                let outcome = run(&mut *files, data.as_ref(), &part, &mut has_failed);
                 // The loop may have ended already.
                 let _ = reporter.send(outcome);
                 waker.wake();
@@ -90,18 +96,27 @@ impl DumpThread {
 
 fn run(
     files: &mut dyn DumpFiles,
+    data: Option<&Directory>,
     part: &DumpPart,
     has_failed: &mut bool,
 ) -> Option<Result<(), String>> {
+    let mut write = || {
+        let changes_names = !matches!(part, DumpPart::Abandon | DumpPart::Bytes(_));
+        if let Some(Err(error)) = data.filter(|_| changes_names).map(Directory::check_path) {
+            files.write(&DumpPart::Abandon)?;
+            return Err(io::Error::other(error));
+        }
+        files.write(part)
+    };
     match part {
         DumpPart::Abandon | DumpPart::RetireAppendOnly => {
-            files.write(part).unwrap_or_else(|error| tracing::warn!("{error}"));
+            write().unwrap_or_else(|error| tracing::warn!("{error}"));
             return None;
         }
         DumpPart::Bytes(_) | DumpPart::End { .. } if *has_failed => return None,
         DumpPart::Begin(_) | DumpPart::Bytes(_) | DumpPart::End { .. } => {}
     }
-    let outcome = files.write(part).map_err(|error| error.to_string());
+    let outcome = write().map_err(|error| error.to_string());
     *has_failed = outcome.is_err();
     (*has_failed || matches!(part, DumpPart::End { .. })).then_some(outcome)
 }

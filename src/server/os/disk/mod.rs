@@ -27,6 +27,7 @@ pub(crate) mod log_end;
 mod log_thread;
 mod mount;
 pub(crate) mod no_disk;
+pub(crate) mod open_directory;
 mod ownership;
 mod pacing;
 mod page_cache;
@@ -59,7 +60,7 @@ use base::{
 };
 use checkpoint_thread::{CheckpointJob, CheckpointThread, DELETED};
 use data::command::parameters::HistorySize;
-use directory::Directory;
+use directory::{Directory, REPLACED};
 use free_space::FreeSpace;
 use log::{Appender, DiskError, Seq};
 use log_thread::{InlineWrite, LogJob, LogWriter, SyncTimes};
@@ -79,7 +80,7 @@ const CHECK_EVERY: Millis = Millis(1000);
 
 /// The event loop's handle to the log thread and the checkpoint thread.
 pub(super) struct DiskThreads {
-    directory: Directory,
+    pub(super) directory: Directory,
     log: Sender<LogJob>,
     writer: Arc<Mutex<LogWriter>>,
     checkpoint: Sender<CheckpointJob>,
@@ -169,26 +170,26 @@ impl DiskThreads {
             retention,
             archive: None,
             upload: None,
-            unmerged: UnmergedFile::new(directory.path()),
+            unmerged: UnmergedFile::new(directory.held().clone()),
             has_failed: false,
             check_at: Some(Instant::ZERO),
         })
     }
 
-    /// Starts to copy the data directory `data` to `root`, which is a directory or an S3 address.
+    /// Starts to copy the data directory to `root`, which is a directory or an S3 address.
     pub(super) fn start_archive(
         &mut self,
-        data: &Path,
         root: &Path,
         interval: Millis,
         clock: Clock,
     ) -> io::Result<()> {
         if s3::Address::is_s3(root) {
             let root = s3::Address::parse(root).map_err(io::Error::other)?;
-            self.upload = Some(UploadThread::start(data, root, interval, clock)?);
+            self.upload = Some(UploadThread::start(&self.directory, root, interval, clock)?);
             return Ok(());
         }
-        self.archive = Some(ArchiveThread::start(data, root, Arc::clone(&self.retention))?);
+        self.archive =
+            Some(ArchiveThread::start(&self.directory, root, Arc::clone(&self.retention))?);
         Ok(())
     }
 
@@ -300,6 +301,9 @@ impl DiskThreads {
         }
         if let Some(upload) = self.upload {
             upload.close();
+        }
+        if let Some(replaced) = self.directory.restore().err().filter(|it| it.action == REPLACED) {
+            return Err(replaced);
         }
         if has_damaged_files {
             let reason = "the node has stopped before a checkpoint had replaced them".to_owned();

@@ -4,25 +4,25 @@
 //! had. Device numbers would not do, because they can change with a reboot.
 
 use std::{
-    fs::{self, File},
-    io::Write as _,
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
+    io::{self, Write as _},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
+use rustix::fs::OFlags;
 use tracing::warn;
 
-use crate::folders::PRIVATE_FILE_MODE;
+use super::open_directory::OpenDirectory;
 
 /// The file with two lines: the value of `--archive`, and its mount point.
 const RECORD: &str = "archive-mount";
 
 /// Fails if `root` is no longer on the mount that it was on, or on one inside that. Otherwise records its mount point.
-pub(super) fn check(data: &Path, root: &Path) -> Result<(), String> {
+pub(super) fn check(data: &OpenDirectory, root: &Path) -> Result<(), String> {
     let Some(point) = mount_point(root) else { return Ok(()) };
-    let path = data.join(RECORD);
-    let (recorded, start) =
-        (fs::read_to_string(&path).unwrap_or_default(), format!("{}\n", root.display()));
+    let path = data.path().join(RECORD);
+    let recorded = data.open(RECORD, OFlags::RDONLY).and_then(io::read_to_string);
+    let (recorded, start) = (recorded.unwrap_or_default(), format!("{}\n", root.display()));
     let text = format!("{start}{}\n", point.display());
     if text == recorded {
         return Ok(());
@@ -35,11 +35,10 @@ pub(super) fn check(data: &Path, root: &Path) -> Result<(), String> {
             path.display()
         ));
     }
-    if mount_point(data) == Some(point) {
+    if mount_point(data.path()) == Some(point) {
         warn!("the archive is on the same disk as the data, so both can be lost together");
     }
-    let file =
-        File::options().write(true).create(true).truncate(true).mode(PRIVATE_FILE_MODE).open(&path);
+    let file = data.open(RECORD, OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC);
     if let Err(error) =
         file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
     {

@@ -2,7 +2,8 @@
 //!
 //! Old files count as free space in everything that the node is told, so history never causes a warning or a refusal.
 //! They are removed while the space that is really free is still well above the level of the first warning. If the disk
-//! fills faster than that, the write that finds it full removes them ([`Directory`]).
+//! fills faster than that, the write that finds it full removes them ([`Directory`]). The
+//! [damaged files](log::damaged) of a member go before any history.
 
 use std::{
     sync::{
@@ -22,7 +23,7 @@ use super::{
 use base::time::Millis;
 use data::command::parameters::HistorySize;
 use log::{
-    DiskError,
+    DiskError, damaged,
     kept::{Kept, Policy},
 };
 use node::History;
@@ -45,6 +46,8 @@ pub(super) struct Retention {
     last: Mutex<Option<(Trimmed, Option<Kept>)>>,
     /// Whether the checkpoint thread was asked to trim the history, and has not begun yet.
     is_requested: AtomicBool,
+    /// Whether the last trim has left damaged files that may be removed.
+    has_damaged_files: AtomicBool,
 }
 
 /// When a directory's history was trimmed, and with which settings.
@@ -64,6 +67,7 @@ impl Retention {
             created_ms,
             last: Mutex::new(None),
             is_requested: AtomicBool::new(false),
+            has_damaged_files: AtomicBool::new(false),
         }
     }
 
@@ -91,7 +95,8 @@ impl Retention {
     pub(super) fn wants_trim(&self, space: Option<(u64, u64)>) -> bool {
         let Some((trimmed, kept)) = *lock(&self.last) else { return false };
         let is_short = space.is_some_and(|space| shortfall(space, self.room.load(Relaxed)) > 0);
-        let is_in_the_way = is_short && kept.is_some_and(|kept| kept.bytes > 0);
+        let has_history = kept.is_some_and(|kept| kept.bytes > 0);
+        let is_in_the_way = is_short && (has_history || self.has_damaged_files.load(Relaxed));
         (is_in_the_way || self.is_due(trimmed)) && !self.is_requested.swap(true, Relaxed)
     }
 
@@ -107,6 +112,8 @@ impl Retention {
         self.is_requested.store(false, Relaxed);
         let (keep_ms, size_max) = (self.keep_ms.load(Relaxed), *lock(&self.size_max));
         let kept = trim(directory, Millis(keep_ms), size_max, self.room.load(Relaxed));
+        let left = damaged::expendable(&mut directory.clone());
+        self.has_damaged_files.store(left.is_ok_and(|names| !names.is_empty()), Relaxed);
         let trimmed = Trimmed { at: Instant::now(), keep_ms, size_max };
         let before = lock(&self.last).replace((trimmed, kept.as_ref().ok().copied()));
         if let Err(error) = kept
@@ -139,7 +146,9 @@ pub(super) fn trim(
     let trim = |bytes_max| directory.trim_history(Policy { keep_ms, bytes_max }, now_ms);
     let space = || free_and_total(directory.path());
     let kept = trim(size_max.on_disk_of(space().map_or(u64::MAX, |(_, total)| total)))?;
-    match space().map_or(0, |space| shortfall(space, room)) {
+    let missing = || space().map_or(0, |space| shortfall(space, room));
+    while missing() > 0 && directory.give_up_damaged() {}
+    match missing() {
         0 => Ok(kept),
         missing => trim(kept.bytes.saturating_sub(missing)),
     }

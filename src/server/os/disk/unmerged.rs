@@ -4,25 +4,26 @@
 //! it, and never reads or removes it.
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::File,
     io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
-    path::{Path, PathBuf},
 };
 
+use rustix::fs::OFlags;
+
+use super::open_directory::OpenDirectory;
 use log::DiskError;
 
 #[derive(Debug)]
 pub(super) struct UnmergedFile {
-    directory: PathBuf,
+    directory: OpenDirectory,
     /// The file that this process created. A file left by an earlier process is not reused, because it may end in a
     /// partial command.
-    path: Option<PathBuf>,
+    name: Option<String>,
 }
 
 impl UnmergedFile {
-    pub(super) fn new(directory: &Path) -> Self {
-        Self { directory: directory.to_owned(), path: None }
+    pub(super) const fn new(directory: OpenDirectory) -> Self {
+        Self { directory, name: None }
     }
 
     /// Appends commands, and waits until they are durable.
@@ -33,7 +34,7 @@ impl UnmergedFile {
         });
         written.map_err(|error| DiskError {
             action: "save unmerged writes in",
-            file: self.directory.display().to_string(),
+            file: self.directory.path().display().to_string(),
             reason: error.to_string(),
             full: error.kind() == io::ErrorKind::StorageFull,
         })
@@ -41,21 +42,22 @@ impl UnmergedFile {
 
     /// Opens the file for appending. Creates a new one if there is none yet, or if the operator has removed it.
     fn open(&mut self) -> io::Result<File> {
-        if let Some(Ok(file)) = self.path.as_ref().map(|p| OpenOptions::new().append(true).open(p))
-        {
+        let (directory, appends) = (&self.directory, OFlags::WRONLY | OFlags::APPEND);
+        if let Some(Ok(file)) = self.name.as_ref().map(|name| directory.open(name, appends)) {
             return Ok(file);
         }
-        let mut paths = (1..u32::MAX).map(|n| self.directory.join(format!("unmerged-{n}.resp")));
-        let path = paths.find(|path| !path.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
-        let file = OpenOptions::new().append(true).create_new(true).mode(0o600).open(&path)?;
-        File::open(&self.directory)?.sync_all()?;
+        let mut names = (1..u32::MAX).map(|n| format!("unmerged-{n}.resp"));
+        let name = names.find(|name| directory.stat(name).is_err());
+        let name = name.ok_or(io::ErrorKind::AlreadyExists)?;
+        let file = directory.open(&name, appends | OFlags::CREATE | OFlags::EXCL)?;
+        directory.sync()?;
         tracing::warn!(
             "this node has old writes of databases 1 or 2 that the other members have deleted or never \
              had. They are removed here and saved in {0}. To restore them, overwriting newer values: \
              redis-cli -p PORT --pipe < {0}",
-            path.display()
+            directory.path().join(&name).display()
         );
-        self.path = Some(path);
+        self.name = Some(name);
         Ok(file)
     }
 }

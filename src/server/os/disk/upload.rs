@@ -5,7 +5,6 @@
 
 use std::{
     env, io,
-    path::Path,
     sync::{
         Arc, Mutex,
         mpsc::{self, Receiver, RecvTimeoutError, Sender},
@@ -65,14 +64,13 @@ struct Worker {
 
 impl UploadThread {
     pub(super) fn start(
-        data: &Path,
+        data: &Directory,
         root: Address,
         interval: Millis,
         clock: Clock,
     ) -> io::Result<Self> {
         let limits = Limits::new(interval);
-        // The thread may outlive its node, so it must not hold the lock of the data directory.
-        let source = Directory::open_read_only(data).map_err(io::Error::other)?;
+        let source = data.reader();
         let shared =
             Shared { view: View::default(), status: Status::default(), stepped_at: Instant::now() };
         let shared = Arc::new(Mutex::new(shared));

@@ -13,7 +13,10 @@ use tracing::{info, warn};
 use super::{archived::ArchiveReader, replay::Replay, waiting::Waiting};
 use crate::{
     config::Fsync,
-    disk::{directory::Directory, log_end::LogEnd},
+    disk::{
+        directory::{Directory, REPLACED},
+        log_end::LogEnd,
+    },
     tls::TlsError,
 };
 use base::{
@@ -121,6 +124,7 @@ impl fmt::Display for NodeError {
             Self::Data { path, error } => {
                 write!(f, "data directory {}: {error}", path.display())
             }
+            Self::Disk(error) if error.action == REPLACED => error.fmt(f),
             Self::Disk(error) => write!(f, "the disk failed: {error}"),
             Self::Dump(why) => {
                 write!(f, "can't save for Redis, whose files may be outdated: {why}")
