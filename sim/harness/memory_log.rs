@@ -145,6 +145,22 @@ impl MemoryLog {
         self.loss = Loss::More;
     }
 
+    /// Replaces a part of the strong databases in the newest checkpoint by a gap, as the repair of a disk without
+    /// history does.
+    pub fn damage_checkpoint(&mut self, part: usize) {
+        let checkpoint = self.checkpoints.last_mut().expect("there is a checkpoint");
+        let (old, mut parts) = (std::mem::take(&mut checkpoint.entries), 0);
+        let mut rest = &old[..];
+        while let Some(entry) = Entry::split_first(&mut rest).expect("entries were logged") {
+            let is_strong = matches!(entry, Entry::Strong(_));
+            let kept = if is_strong && parts == part { Entry::Gap } else { entry };
+            kept.encode(&mut checkpoint.entries);
+            parts += usize::from(is_strong);
+        }
+        assert!(part < parts, "the checkpoint has {parts} parts");
+        self.damage();
+    }
+
     /// Remembers the current end of the durable data, for `lose` and `roll_back`.
     pub const fn mark(&mut self) {
         self.marked = self.durable.len();

@@ -76,6 +76,12 @@ pub(crate) struct BackupFlags {
     #[arg(long)]
     with_users: bool,
 
+    /// Copy what is intact of a damaged directory, even after a gap
+    ///
+    /// The result is not a consistent state: keys may be missing or outdated beside newer ones.
+    #[arg(long, conflicts_with = "before")]
+    accept_loss: bool,
+
     /// Fail if the backup may lack writes or shards; it is still written
     #[arg(long)]
     strict: bool,
@@ -90,6 +96,9 @@ impl BackupFlags {
         if dir.is_some() && !self.db.is_empty() {
             return Err(Failure::refused("--db cannot be used with a directory"));
         }
+        if dir.is_none() && self.accept_loss {
+            return Err(Failure::refused("--accept-loss needs a directory"));
+        }
         Backup {
             dir,
             file: self.file,
@@ -97,6 +106,7 @@ impl BackupFlags {
             db: DbFlag::wanted(&self.db),
             before: self.before,
             with_users: self.with_users,
+            accept_loss: self.accept_loss,
             strict: self.strict,
             json: self.common.json,
             login: &self.common.login.lazy_options(),

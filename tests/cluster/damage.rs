@@ -140,6 +140,10 @@ fn members_wait_for_an_operator_if_a_write_has_no_intact_copy() {
         quorate(&["status", &port]).stdout.contains("so going on loses the writes in entries")
     });
     assert!(nodes.client(2).ask("GET k0").starts_with("NOREPLICAS"));
+    let (report, saved) = save(&nodes, 0, &["--accept-loss"]);
+    assert!(report.contains("not a consistent state"), "{report}");
+    let replies = ["GET k19", "GET k20", "GET k29"].map(|request| saved.client(0).ask(request));
+    assert_eq!(replies, ["value-19", "Not Found", "value-29"]);
     let rescued = quorate(&["members", "rescue", &port, "--accept-loss"]);
     assert_eq!(rescued.code, Some(0), "{}", rescued.stderr);
     nodes.client(2).wait_for("GET k19", "value-19");
@@ -182,6 +186,138 @@ fn nothing_is_repaired_on_a_disk_that_reads_nothing() {
     before.iter().for_each(|path| spoil(path));
     assert_eq!(start_with_bad_sectors(&nodes, 2).wait().code(), Some(3));
     assert_eq!(files(&nodes.directory(2), ""), before);
+}
+
+/// Backs up the directory of a node. Returns the report, and a single node that has started from the backup.
+fn save(nodes: &Nodes, node: usize, flags: &[&str]) -> (String, Nodes) {
+    let mut saved = Nodes::start(1);
+    saved.kill(0);
+    fs::remove_dir_all(saved.directory(0)).expect("it is there");
+    let [from, file, to] =
+        [nodes.directory(node), saved.data.path().join("file"), saved.directory(0)]
+            .map(|path| path.display().to_string());
+    let backup = quorate(&[&["backup", &from, &file], flags].concat());
+    assert_eq!(backup.code, Some(0), "{}", backup.stderr);
+    let restored = quorate(&["restore", &file, "--data", &to]);
+    assert_eq!(restored.code, Some(0), "{}", restored.stderr);
+    saved.restart(0);
+    (backup.stdout + &backup.stderr, saved)
+}
+
+/// Keys of this many bytes fill several frames of a checkpoint.
+const LARGE: usize = 2000;
+const LARGE_KEYS: usize = 200;
+
+/// Writes keys while only the first `up` of `count` nodes run, and leaves all nodes down. Those that ran have a damaged
+/// checkpoint, and with `has_history` also the log before it.
+fn with_damaged_checkpoints(count: usize, up: usize, has_history: bool) -> Nodes {
+    let mut nodes = Nodes::start(count as u16);
+    nodes.client(count - 1).wait_for("SET first 1", "OK");
+    nodes.client(count - 1).wait_for("SAVE", "OK");
+    (up..count).for_each(|node| nodes.kill(node));
+    let (mut client, value) = (nodes.client(0), "v".repeat(LARGE));
+    (0..LARGE_KEYS).for_each(|key| client.wait_for(&format!("SET k{key} {value}"), "OK"));
+    for node in 0..up {
+        nodes.client(node).wait_for("DBSIZE", &(LARGE_KEYS + 1).to_string());
+        nodes.client(node).wait_for("SAVE", "OK");
+    }
+    client.wait_for("SET last 1", "OK");
+    for node in 0..up {
+        let has_last = |path: &PathBuf| {
+            fs::read(path).is_ok_and(|bytes| bytes.windows(4).any(|it| it == b"last"))
+        };
+        wait_until("the last write", || files(&nodes.directory(node), "log-").iter().any(has_last));
+    }
+    for node in 0..up {
+        nodes.kill(node);
+        flip(&files(&nodes.directory(node), "checkpoint-").pop().expect("a checkpoint"));
+        for file in files(&nodes.directory(node), "old-").iter().filter(|_| !has_history) {
+            fs::remove_file(file).expect("it is there");
+        }
+    }
+    nodes
+}
+
+/// Starts all nodes, accepts the loss that the status announces, and waits until each serves writes and reads.
+fn accept_loss(nodes: &mut Nodes, announced: &str) {
+    (0..3).for_each(|node| nodes.restart(node));
+    let port = nodes.ports[2].to_string();
+    wait_until("word of the loss", || quorate(&["status", &port]).stdout.contains(announced));
+    let rescued = quorate(&["members", "rescue", &port, "--accept-loss"]);
+    assert_eq!(rescued.code, Some(0), "{}", rescued.stderr);
+    for node in 0..3 {
+        nodes.client(node).wait_for(&format!("SET probe {node}"), "OK");
+        nodes.client(node).wait_for("GET probe", &node.to_string());
+    }
+}
+
+#[test]
+fn the_history_stands_in_for_damaged_checkpoints() {
+    for up in [2, 3] {
+        let mut nodes = with_damaged_checkpoints(3, up, true);
+        (0..3).for_each(|node| nodes.restart(node));
+        for node in 0..3 {
+            nodes.client(node).wait_for("GET last", "1");
+            nodes.client(node).wait_for("DBSIZE", &(LARGE_KEYS + 2).to_string());
+        }
+    }
+}
+
+#[test]
+fn members_that_were_ahead_answer_reads_after_a_loss() {
+    let mut nodes = with_damaged_checkpoints(3, 2, false);
+    accept_loss(&mut nodes, "so going on loses the writes in entries");
+    assert_eq!(nodes.client(0).ask("DBSIZE"), "2");
+}
+
+#[test]
+fn the_members_go_on_from_the_rest_of_a_checkpoint_if_all_are_damaged() {
+    let mut nodes = with_damaged_checkpoints(3, 3, false);
+    accept_loss(&mut nodes, "keys may be missing or outdated");
+    let kept = nodes.client(0).ask("DBSIZE");
+    assert!((LARGE_KEYS / 2..LARGE_KEYS).contains(&kept.parse().expect("a number")), "{kept}");
+    (0..3).for_each(|node| nodes.kill(node));
+    (0..3).for_each(|node| nodes.restart(node));
+    for node in 0..3 {
+        nodes.client(node).wait_for("GET last", "1");
+        nodes.client(node).wait_for("DBSIZE", &kept);
+    }
+}
+
+#[test]
+fn a_backup_and_a_single_node_use_the_history_of_a_damaged_or_missing_checkpoint() {
+    for is_missing in [false, true] {
+        let (mut nodes, all) = (with_damaged_checkpoints(1, 1, true), (LARGE_KEYS + 2).to_string());
+        if is_missing {
+            fs::remove_file(&files(&nodes.directory(0), "checkpoint-")[0]).expect("it is there");
+        }
+        let (report, saved) = save(&nodes, 0, &["--strict"]);
+        assert!(report.contains("the history in place of the checkpoint"), "{report}");
+        assert_eq!(saved.client(0).ask("DBSIZE"), all);
+        let args = [nodes.args(0), vec!["--repair".to_owned()]].concat();
+        nodes.adopt(0, Process::start(&args));
+        nodes.client(0).wait_for("DBSIZE", &all);
+    }
+}
+
+#[test]
+fn a_backup_that_accepts_the_loss_invents_no_value() {
+    let mut nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    let large = format!("SET lost value-to-damage-{}", "v".repeat(LARGE));
+    for request in ["SET a 1", &large, "APPEND lost more", "EXPIRE lost 1000", "SET b 2", "SET c 3"]
+    {
+        assert!(!client.ask(request).starts_with("ERR"));
+    }
+    nodes.kill(0);
+    flip(&segment(&nodes.directory(0)));
+    let paths = [nodes.directory(0), nodes.data.path().join("file")];
+    let refused = quorate(&["backup".as_ref(), paths[0].as_os_str(), paths[1].as_os_str()]);
+    expect_refusal(&refused, 2, &["is damaged", "--accept-loss"]);
+    let (report, saved) = save(&nodes, 0, &["--accept-loss", "--json"]);
+    assert!(report.contains(r#""consistent":false"#), "{report}");
+    let replies = ["GET a", "GET lost", "GET c"].map(|request| saved.client(0).ask(request));
+    assert_eq!(replies, ["1", "Not Found", "3"]);
 }
 
 #[test]

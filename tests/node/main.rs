@@ -12,6 +12,7 @@ mod client_kill;
 mod client_pause;
 mod cluster_port;
 mod cluster_problems;
+mod damaged_checkpoints;
 mod dialogues;
 mod direct;
 mod diverged;

@@ -104,7 +104,7 @@ impl Script {
             "restart" => self.cluster.restart(at(0)),
             "cold" => self.cluster.restart_after_disaster(at(0)),
             "sync" => self.cluster.sync(at(0)),
-            "damage" => self.cluster.damage(at(0)),
+            "damage" => self.cluster.disk_mut(at(0)).damage(),
             "outage" => {
                 self.cluster.lose_power(at(0));
                 self.clients[at(0)] = None;

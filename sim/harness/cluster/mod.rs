@@ -292,9 +292,9 @@ impl Cluster {
         self.hosts[node].disk.lose_power();
     }
 
-    /// Marks the disk of a node that is down as damaged and repaired.
-    pub fn damage(&mut self, node: usize) {
-        self.hosts[node].disk.damage();
+    /// Returns the disk of a node that is down.
+    pub fn disk_mut(&mut self, node: usize) -> &mut MemoryLog {
+        &mut self.hosts[node].disk
     }
 
     /// Adds an entry to the log of a node that is down, as an earlier release may have left it.

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::chance::Chance;
 use base::record::Db;
-use log::{Entry, frame::FRAME_HEAD_SIZE};
+use log::{Entry, frame::FRAME_HEAD_SIZE, kept};
 use memory_disk::MemoryDisk;
 use raft::{DataLoss, Position, Record};
 
@@ -16,6 +16,8 @@ use raft::{DataLoss, Position, Record};
 const FLIPS: [usize; 6] = [0, 1, 1, 2, 3, 6];
 /// Percentage of the members at which only frames with Raft entries are hit.
 const ONLY_ENTRIES_PERCENT: u64 = 70;
+/// Percentage of the fatal damages that also hit checkpoints.
+const CHECKPOINTS_PERCENT: u64 = 50;
 /// The first byte of a part of the strong databases that is a record of Raft.
 const RAFT: u8 = 1;
 
@@ -91,7 +93,8 @@ pub(super) fn damage_some_copies(drives: &mut [&mut Drive], chance: &mut Chance)
     }
 }
 
-/// Flips a bit in each copy of one entry, which is often the last one. The records keep a copy.
+/// Flips a bit in each copy of one entry, which is often the last one, and sometimes in most checkpoints. The records
+/// keep a copy.
 pub(super) fn damage_all_copies(drives: &mut [&mut Drive], chance: &mut Chance) {
     let mut disks = Vec::from_iter(drives.iter().map(|drive| drive.copy()));
     let before = Contents::of(&disks);
@@ -108,6 +111,27 @@ pub(super) fn damage_all_copies(drives: &mut [&mut Drive], chance: &mut Chance) 
                 flip(&mut disks[id], &place.file, bit);
             }
         }
+    }
+    if chance.percent(CHECKPOINTS_PERCENT) {
+        damage_checkpoints(drives, &mut disks, chance);
+    }
+}
+
+/// Flips a bit in the checkpoints of most members, and often removes the history that could stand in for them.
+fn damage_checkpoints(drives: &mut [&mut Drive], disks: &mut [MemoryDisk], chance: &mut Chance) {
+    let (records, keeps_history) = (Contents::of(disks).records, chance.percent(30));
+    for (id, drive) in drives.iter_mut().enumerate() {
+        let newest = data(&disks[id]).into_iter().rfind(|name| !name.starts_with(SEGMENT));
+        let Some(file) = newest.filter(|_| chance.percent(85)) else { continue };
+        let bit =
+            chance.below(8 * disks[id].bytes(&file).unwrap_or_default().len() as u64) as usize;
+        flip(&mut disks[id], &file, bit);
+        if Contents::of(disks).records != records {
+            flip(&mut disks[id], &file, bit);
+            continue;
+        }
+        drive.rot_at(&file, bit);
+        while !keeps_history && kept::give_up_oldest(&mut drive.medium) == Ok(true) {}
     }
 }
 

@@ -441,9 +441,10 @@ impl Net {
         }
         let window = if to.is_full { 0 } else { self.window };
         let room = window.saturating_sub(to.in_flight + to.inbox.len());
-        // A node takes the rest of a cut write for a sign of life, so only the window limits its writes to a frozen
-        // node.
-        let may_cut = self.place(from) >= self.nodes || self.frozen.get(to.place) != Some(&true);
+        // A node takes the rest of a cut write for a sign of life, so only the window limits its writes to a node
+        // that is frozen, or whose machine is off.
+        let is_still = self.frozen.get(to.place) == Some(&true) || self.dark[to.place];
+        let may_cut = self.place(from) >= self.nodes || !is_still;
         let most = self.cut(from).filter(|_| may_cut).map_or(usize::MAX, |chop| chop.write_max);
         let taken = bytes.len().min(room).min(most);
         if taken < bytes.len() {

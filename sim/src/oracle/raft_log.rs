@@ -87,6 +87,10 @@ impl RaftLog {
         else {
             return Ok(has_leapt);
         };
+        // The snapshot that a member makes of a damaged checkpoint has a term without a leader.
+        if self.may_leap && !self.keeps_entries && applied.term.0 >= self.highest_term() + LEAP {
+            return Ok(has_leapt);
+        }
         let (tables, leads) = (node.tables(), raft.leads().is_some());
         let now = (applied, tables.version(), leads);
         let before = self.seen.insert(id, now);
@@ -172,8 +176,12 @@ impl RaftLog {
         Ok(())
     }
 
+    fn highest_term(&self) -> u64 {
+        self.leaders.last_key_value().map_or(0, |(term, _)| term.0)
+    }
+
     fn on_leader(&mut self, id: usize, term: Term, node: &Node) -> Result<bool, Failure> {
-        let highest = self.leaders.last_key_value().map_or(0, |(term, _)| term.0);
+        let highest = self.highest_term();
         match self.leaders.insert(term, id) {
             Some(other) if other == id => return Ok(false),
             Some(other) => {

@@ -130,3 +130,8 @@ fn the_history_from_before_a_single_node_lost_its_checkpoint_can_be_recovered() 
 fn a_backup_has_a_deletion_whose_tombstone_is_removed_during_its_second_pass() {
     assert_eq!(failure(include_str!("regressions/tombstone_removed_during_a_backup.json")), None);
 }
+
+#[test]
+fn writes_in_pieces_are_no_sign_of_life_of_a_machine_that_is_off() {
+    assert_eq!(failure(include_str!("regressions/cut_writes_to_a_dead_machine.json")), None);
+}

@@ -496,6 +496,10 @@ named! {
         TrustsUnknownEnd => "trusts_unknown_end",
         /// L27: after a merge of damaged logs, the members go on although the merged log has been lost since.
         MergeAcceptsLaterLoss => "merge_accepts_later_loss",
+        /// L29: the rest of a damaged checkpoint wins an election against an older log that is intact.
+        PrefersDamagedLog => "prefers_damaged_log",
+        /// L16: a follower's reads wait for its commits of earlier terms, which a disaster recovery start has dropped.
+        AwaitsDroppedCommit => "awaits_dropped_commit",
         /// S1: a shard serves slots that it has released.
         ServesReleased => "serves_released",
         /// S1: a shard flushes slots that it has released.

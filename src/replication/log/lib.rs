@@ -9,7 +9,7 @@
 //!   checkpoint-0000000000000351      everything before frame 0x351
 //!   log-0000000000000200             frames 0x200 to 0x3ff; those before 0x351 are not needed
 //!   log-0000000000000400             frames 0x400 and on; only the last segment grows
-//!   old-checkpoint-..., old-log-...  replaced files, which no start reads
+//!   old-checkpoint-..., old-log-...  replaced files, which only a repair reads
 //!   checkpoint.tmp, identity.tmp     unfinished; removed by the next start
 //! ```
 //!
@@ -39,6 +39,7 @@ mod chunk;
 pub mod damaged;
 mod disk;
 mod entry;
+mod fallback;
 mod fetch;
 pub mod frame;
 mod frame_reader;
@@ -84,4 +85,4 @@ pub use scan::{Cut, Fault, Finding, Progress};
 pub use scrub::{Scrubbed, Scrubber};
 pub use tail::Tail;
 pub use unused::{clear, is_unused};
-pub use verify::{Verified, home_of_files, owner_of_files, verify};
+pub use verify::{Verified, home_of_files, owner_of_files, verify, verify_history};

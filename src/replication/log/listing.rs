@@ -101,7 +101,7 @@ impl Listing {
     ) -> Result<(), ReadError> {
         let segments = self.files.iter().filter(|file| file.is_segment() && file.first == first);
         let mut files =
-            Files { all: false, checkpoints: vec![], segments: segments.map(source).collect() };
+            Files { all: false, checkpoints: vec![], segments: segments.map(Source::of).collect() };
         let mut visit = |_: &mut D, entry: Entry<'_>| {
             visit(entry);
             Ok(())
@@ -157,7 +157,7 @@ impl Listing {
         let segments = segments.into_iter().skip(passed);
         // An old segment may end before the checkpoint, if the frames in between were lost.
         let segments = segments.filter(|file| file.end.is_none_or(|end| end > origin.first()));
-        let (checkpoints, segments) = (self.checkpoint(origin), segments.map(source).collect());
+        let (checkpoints, segments) = (self.checkpoint(origin), segments.map(Source::of).collect());
         let mut files = Files { all: false, checkpoints, segments };
         let (frame, is_stopped) = (Cell::new(origin.first()), Cell::new(false));
         let mut visit = |_: &mut D, entry: Entry<'_>| {
@@ -187,7 +187,7 @@ impl Listing {
         let is_wanted = |file: &&File| {
             file.kind == Kind::Checkpoint && Origin::Checkpoint(file.first) == origin
         };
-        self.files.iter().filter(is_wanted).take(1).map(source).collect()
+        self.files.iter().filter(is_wanted).take(1).map(Source::of).collect()
     }
 
     /// Returns the frame after the last one that a scan has read, or what has gone wrong in it.
@@ -207,10 +207,6 @@ impl Listing {
         finding.file = named.map_or(finding.file, |file| file.name.clone());
         Err(ReadError::Found(finding, scan.next))
     }
-}
-
-fn source<F>(file: &File) -> Source<F> {
-    Source { first: file.first, name: file.name.clone(), end: file.end, file: None }
 }
 
 /// Returns the name of the first of `files` that the directory no longer has.

@@ -17,6 +17,7 @@ use super::{
     damaged::repair_time,
     disk::{Disk, DiskError},
     entry::Entry,
+    fallback::Fallback,
     frame::Seq,
     frame_reader::{FrameReader, Step},
     header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
@@ -477,16 +478,7 @@ fn repair<D: Disk>(
     }
     identity.loss = Loss::More;
     identity.store(disk)?;
-    // The newest checkpoint may have lost entries that an older one still has.
-    let all = findings.iter().any(|finding| finding.file.starts_with("checkpoint"));
-    let mut files = Files::of(&names, all);
-    let (records, bytes, next) = match salvage(disk, owner, &mut files, Sources::default()) {
-        Err(error) if error.full && identity.home.others() > 0 => {
-            let sources = Sources::if_each_fits(disk, &files).ok_or(error)?;
-            salvage(disk, owner, &mut files, sources)?
-        }
-        salvaged => salvaged?,
-    };
+    let (records, bytes, next) = salvage_most(disk, &identity.home, &findings)?;
     if let Found::Broken(finding) = found {
         findings.insert(0, finding.clone());
     }
@@ -502,12 +494,40 @@ fn repair<D: Disk>(
     Ok(Some(Salvaged { findings, findings_more, aside, records, bytes }))
 }
 
+/// Calls [`salvage`] with the history in place of a damaged checkpoint, if that is intact and the disk has room for its
+/// copy, and otherwise with the current files.
+fn salvage_most<D: Disk>(
+    disk: &mut D,
+    home: &Home,
+    findings: &[Finding],
+) -> Result<(u64, u64, Seq), DiskError> {
+    let owner = home.owner();
+    if let Some(fallback) = Fallback::find(disk, owner, findings)? {
+        let replaced = Some(fallback.replaced);
+        match salvage(disk, owner, &mut fallback.files(), replaced, Sources::default()) {
+            Err(error) if error.full || !fallback.exists(disk)? => {}
+            salvaged => return salvaged,
+        }
+    }
+    // The newest checkpoint may have lost entries that an older one still has.
+    let all = findings.iter().any(|finding| finding.file.starts_with("checkpoint"));
+    let mut files = Files::of(&disk.names()?, all);
+    match salvage(disk, owner, &mut files, None, Sources::default()) {
+        Err(error) if error.full && home.others() > 0 => {
+            let sources = Sources::if_each_fits(disk, &files).ok_or(error)?;
+            salvage(disk, owner, &mut files, None, sources)
+        }
+        salvaged => salvaged,
+    }
+}
+
 /// Writes the new checkpoint, with an [`Entry::Gap`] wherever something is missing. Returns its number of other
-/// entries, its size in bytes and its start.
+/// entries, its size in bytes and its start. `replaced` is the start of a checkpoint that the files stand in for.
 fn salvage<D: Disk>(
     disk: &mut D,
     owner: Owner,
     files: &mut Files<D::File>,
+    replaced: Option<Seq>,
     mut sources: Sources,
 ) -> Result<(u64, u64, Seq), DiskError> {
     // The header contains the start, which is known only after a scan. So everything is read twice.
@@ -515,8 +535,12 @@ fn salvage<D: Disk>(
     let next = Scan::run(disk, owner, files, nothing, &mut |_| {})?.next;
     // A damaged checkpoint must not be overwritten.
     let newest = files.checkpoints.last().map_or(Seq(0), |checkpoint| checkpoint.first);
-    let next = next.max(newest.next());
+    let next = next.max(replaced.unwrap_or(newest).next());
     let mut writer = CheckpointWriter::begin(disk, owner, next)?;
+    if replaced.is_some() {
+        // A damaged log without any mark counts as one that may have lost its end (L22).
+        writer.push(disk, Entry::Gap)?;
+    }
     let (found, segment, mut marked) = (Cell::new(0), Cell::new(None), 0);
     let count_findings = |scan: &Scan| {
         found.set(scan.findings_count());

@@ -193,8 +193,12 @@ pub(super) struct Source<F> {
 }
 
 impl<F> Source<F> {
+    pub(super) fn of(file: &kept::File) -> Self {
+        Self { first: file.first, name: file.name.clone(), end: file.end, file: None }
+    }
+
     /// Opens the file, which a running node may have renamed since it was listed.
-    fn open<D: Disk<File = F>>(&self, disk: &mut D, kind: Kind) -> Result<F, DiskError> {
+    pub(super) fn open<D: Disk<File = F>>(&self, disk: &mut D, kind: Kind) -> Result<F, DiskError> {
         disk.open(&self.name).or_else(|error| kept::open(disk, kind, self.first).or(Err(error)))
     }
 }

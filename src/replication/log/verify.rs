@@ -7,8 +7,9 @@
 use super::{
     disk::{Disk, DiskError},
     entry::Entry,
+    fallback::Fallback,
     frame::Seq,
-    header::{Header, Kind, Owner},
+    header::{HEADER_SIZE, Header, Kind, Owner},
     identity::{Home, IDENTITY, Identity, Loss},
     kept,
     loss::lacks_log,
@@ -111,6 +112,32 @@ pub fn verify<D: Disk>(
     visit: &mut dyn FnMut(Entry<'_>),
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Verified, DiskError> {
+    verify_files(disk, &open_all, visit, progress)
+}
+
+/// Like [`verify`], but reads the history in place of the checkpoint that `damaged`, an earlier result, has found
+/// damaged or missing. Returns `None` if there is no such checkpoint, or the history is not intact either.
+pub fn verify_history<D: Disk>(
+    disk: &mut D,
+    damaged: &Verified,
+    visit: &mut dyn FnMut(Entry<'_>),
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Option<Verified>, DiskError> {
+    let owner = damaged.owner.unwrap_or(Owner::NOBODY);
+    let of_data = damaged.findings.iter().filter(|finding| finding.file != IDENTITY);
+    let fallback = Fallback::find(disk, owner, &Vec::from_iter(of_data.cloned()))?;
+    fallback.map(|it| verify_files(disk, &|_| Ok(it.files()), visit, progress)).transpose()
+}
+
+/// Selects the files to read, after the identity was read.
+type Select<'a, D> = dyn Fn(&mut D) -> Result<Files<<D as Disk>::File>, DiskError> + 'a;
+
+fn verify_files<D: Disk>(
+    disk: &mut D,
+    select: &Select<'_, D>,
+    visit: &mut dyn FnMut(Entry<'_>),
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Verified, DiskError> {
     let mut verified = Verified::default();
     let (mut findings, mut had) = (Vec::new(), None);
     let identified = disk.names()?.iter().any(|name| name == IDENTITY);
@@ -128,7 +155,7 @@ pub fn verify<D: Disk>(
             }
         }
     }
-    let mut files = open_all(disk)?;
+    let mut files = select(disk)?;
     verified.checkpoint = files.checkpoints.last().map(|checkpoint| checkpoint.first);
     verified.segments = files.segments.len() as u64;
     let owner = match &verified.home {
@@ -223,7 +250,9 @@ fn any_owner<D: Disk>(disk: &mut D, files: &Files<D::File>) -> Result<Owner, Dis
     let segments = files.segments.iter().map(|source| (Kind::Segment, source));
     let checkpoints = files.checkpoints.iter().map(|source| (Kind::Checkpoint, source));
     for (kind, source) in segments.chain(checkpoints) {
-        if let Some(header) = Header::read(disk, kind, source.first)? {
+        let (file, mut bytes) = (source.open(disk, kind)?, [0; HEADER_SIZE]);
+        let size = disk.read(&file, 0, &mut bytes)?;
+        if let Some(header) = Header::decode(kind, bytes.get(..size).unwrap_or_default()) {
             return Ok(header.owner);
         }
     }

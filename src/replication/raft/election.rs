@@ -7,12 +7,13 @@ use std::cmp::Reverse;
 
 use crate::{
     candidate::{Candidate, Win},
-    entry::{Position, Promise, Term},
+    entry::{Promise, Term},
     follower::Follower,
     leader::Leader,
     local::{Config, Local},
     message::{Body, Campaign, Fitness, Vote},
     raft::{Raft, Role},
+    salvage::Salvage,
     timer::Timer,
 };
 use base::{
@@ -104,7 +105,7 @@ impl Raft {
         let configuration = local.committed_configuration();
         let voted_before =
             || configuration.voters().chain(configuration.candidates()).any(|id| id == local.me);
-        local.fitness != Fitness::Void
+        (local.fitness != Fitness::Void || self.salvage.may_campaign(local.promise.data_loss))
             && !self.has_diverged()
             && (local.embargo_end().is_none() || planted(Mutant::StandsDespitePromise))
             && (local.voters.has(local.me) || voted_before() || self.is_needed)
@@ -142,7 +143,7 @@ impl Raft {
 
     pub(crate) fn ask_for_vote(&mut self, member: NodeId, is_pre_vote: bool) {
         if self.local.voters.has(member) && self.local.connected.contains(member) {
-            let last = self.local.log.last();
+            let last = self.salvage.position(self.local.log.last());
             self.local.send(member, Body::Campaign(Campaign { is_pre_vote, last }));
         }
     }
@@ -156,7 +157,10 @@ impl Raft {
     ) {
         let Campaign { is_pre_vote, last } = campaign;
         let (own, Config { silence, stagger, .. }) = (self.local.log.last(), self.local.config);
-        let is_up_to_date = last >= own || self.defers_to(last) || planted(Mutant::VotesForAnyLog);
+        let defers = self.is_damaged
+            && self.local.promise.data_loss.awaits_election()
+            && self.salvage.defers_to(own, last);
+        let is_up_to_date = last >= own || defers || planted(Mutant::VotesForAnyLog);
         let is_free = match &self.role {
             _ if self.local.embargo_end().is_some() && !planted(Mutant::VotesDespitePromise) => {
                 false
@@ -189,13 +193,6 @@ impl Raft {
             .send(from, Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, data_loss }));
     }
 
-    /// Whether this member votes for the log that ends at `last` because its own log is damaged. A disaster recovery
-    /// start can't use a damaged log, so it takes the next best one (L12). An empty log does not qualify: it is not
-    /// worth giving up what is left of the damaged one.
-    fn defers_to(&self, last: Position) -> bool {
-        self.is_damaged && self.local.promise.data_loss.awaits_election() && last.index.0 > 0
-    }
-
     pub(crate) fn on_vote(&mut self, now: Instant, from: NodeId, vote: Vote, rng: &mut Rng) {
         match (&mut self.pre_vote, &mut self.role) {
             (Some(votes), _) if vote.is_pre_vote => votes.on_vote(from, vote),
@@ -225,6 +222,10 @@ impl Raft {
             && (win == Win::Quorum || *is_disaster)
             && !self.local.holds_messages()
         {
+            if self.salvage == Salvage::Possible {
+                self.salvage = Salvage::Won(self.local.promise.term);
+                return self.follow(now, self.local.promise.term, rng);
+            }
             self.role =
                 Role::Leader(Box::new(Leader::new(now, &mut self.local, win == Win::Disaster)));
             (self.pre_vote, self.election_deadline, self.is_needed) = (None, None, false);

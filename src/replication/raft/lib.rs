@@ -30,6 +30,7 @@
 //! | `local` | the state that a member has in every role |
 //! | `follower`, `candidate`, `leader` | the state of each role; `progress` is the leader's view of one follower |
 //! | `term_starts` | whether this log has diverged from a leader's |
+//! | `salvage` | the election among members whose snapshots are all damaged |
 //! | `batching` | when a leader writes and sends its new entries |
 //! | `read_requests` | the read indexes that a follower waits for |
 //! | `lease` | the leader's read lease, and the followers' promises on which it rests |
@@ -61,6 +62,7 @@ mod progress;
 mod queries;
 mod raft;
 mod read_requests;
+mod salvage;
 mod term_starts;
 mod terms;
 mod timer;
@@ -76,5 +78,6 @@ pub use crate::{
     message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Unfit, Vote},
     raft::{Raft, SeenTransfer},
     read_requests::Question,
+    salvage::Salvage,
     term_starts::{Comparison, TermStarts},
 };

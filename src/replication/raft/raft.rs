@@ -15,6 +15,7 @@ use crate::{
     log::Log,
     message::{Append, Body, Campaign, Fitness, Message, Round, Unfit},
     read_requests::{Question, ReadRequests},
+    salvage::Salvage,
     term_starts::{Comparison, TermStarts},
     timer::Timer,
 };
@@ -41,6 +42,8 @@ pub struct Raft {
     pub(crate) is_needed: bool,
     /// See [`Raft::set_damaged`].
     pub(crate) is_damaged: bool,
+    /// The application sets this to [`Salvage::Possible`] while it has the intact part of a damaged snapshot.
+    pub salvage: Salvage,
     /// See [`Raft::set_diverged`].
     pub(crate) diverged_in: Option<Term>,
     pub(crate) read_requests: ReadRequests,
@@ -78,6 +81,7 @@ impl Raft {
             election_deadline: None,
             is_needed: false,
             is_damaged: false,
+            salvage: Salvage::Impossible,
             diverged_in: None,
             read_requests: ReadRequests::default(),
             follower_lease: FollowerLease::default(),
@@ -154,7 +158,7 @@ impl Raft {
     }
 
     /// Reports that the disk lacks a part of the snapshot that the log starts from, so this member can never lead with
-    /// that log.
+    /// that log. See also [`Raft::salvage`].
     pub const fn set_damaged(&mut self) {
         self.is_damaged = true;
     }
@@ -385,7 +389,7 @@ impl Raft {
         if let Role::Leader(leader) = &mut self.role {
             leader.advance(&mut self.local);
         }
-        self.read_requests.on_commit(self.local.log.commit());
+        self.read_requests.on_commit(&self.local.log, self.local.promise.term);
     }
 
     /// Handles the timers that have expired, and queues the messages to send.
@@ -425,7 +429,7 @@ impl Raft {
                 }
             }
         }
-        self.read_requests.on_commit(self.local.log.commit());
+        self.read_requests.on_commit(&self.local.log, self.local.promise.term);
         self.local.schedule_commit_write(now);
     }
 }
@@ -694,6 +698,17 @@ impl Raft {
             && (self.local.fitness == Fitness::Void || !self.local.log.matches(snapshot.last))
     }
 
+    /// Returns the snapshot that this member was elected to make (L29), and commits its whole log. The application must
+    /// apply that log, save its state as the snapshot, and [install](Raft::install) it.
+    pub fn poll_salvage(&mut self) -> Option<Snapshot> {
+        let Salvage::Won(term) = self.salvage else { return None };
+        self.salvage = Salvage::Saving;
+        let last = self.local.log.last().index;
+        self.local.log.commit_to(last);
+        let configuration = self.local.voters.configuration().clone();
+        Some(Snapshot { last: Position { term, index: last.next() }, configuration })
+    }
+
     /// Replaces the log with a snapshot, which must already be complete and synced on the disk.
     pub fn install(&mut self, snapshot: Snapshot) {
         if let Role::Follower(follower) = &mut self.role {
@@ -701,6 +716,7 @@ impl Raft {
         }
         self.follower_lease.end();
         (self.local.log, self.is_damaged) = (Log::new(snapshot), false);
+        self.salvage = Salvage::Impossible;
         self.local.on_log_restored();
     }
 }

@@ -5,7 +5,10 @@
 
 use std::collections::VecDeque;
 
-use crate::entry::Index;
+use crate::{
+    entry::{Index, Term},
+    log::Log,
+};
 use base::probe::{Mutant, planted};
 
 /// The maximum number of answers that are kept while the log is behind. Further answers replace the last one.
@@ -24,8 +27,8 @@ pub(crate) struct ReadRequests {
     is_wanted: bool,
     /// Answered requests whose read index is not committed on this member yet.
     answers: VecDeque<(Question, Index)>,
-    /// This member's highest commit index in this term. The leader's answer may be lower (L16), and so may a snapshot
-    /// that has replaced the log since.
+    /// The last entry of this term that this member has committed. The leader's answer may be lower (L16), and so may a
+    /// snapshot that has replaced the log since.
     highest_commit: Index,
 }
 
@@ -67,9 +70,16 @@ impl ReadRequests {
         }
     }
 
-    pub(crate) fn on_commit(&mut self, commit: Index) {
-        if !planted(Mutant::SnapshotHidesCommit) {
-            self.highest_commit = self.highest_commit.max(commit);
+    /// Entries of earlier terms don't raise the read index. The leader's answer covers those that it has, and after a
+    /// disaster recovery start its log may never reach the index of the others.
+    pub(crate) fn on_commit(&mut self, log: &Log, term: Term) {
+        let commit = log.commit();
+        if commit > self.highest_commit
+            && (log.position(commit).is_some_and(|at| at.term == term)
+                || planted(Mutant::AwaitsDroppedCommit))
+            && !planted(Mutant::SnapshotHidesCommit)
+        {
+            self.highest_commit = commit;
         }
         while let Some((question, _)) = self.answers.pop_front_if(|(_, index)| *index <= commit) {
             self.readable = question;

@@ -81,7 +81,7 @@ pub use crate::{
         backup::{BackupReader, BackupWriter, Keys, MalformedPart, Piece},
         outline::Outline,
         pieces::CHANGE_SIZE_MAX,
-        replay::{ChangeCounts, Replay, Stamp},
+        replay::{ChangeCounts, Replay, Stamp, lacks_base},
         timeline::{CommittedEntry, HistoryError, Point, Recovered, Span, Timeline, Walked},
     },
     leader::{

@@ -38,7 +38,7 @@ use log::Entry;
 pub use strong::{
     BackupReader, BackupWriter, CHANGE_SIZE_MAX, ChangeCounts, CommittedEntry, HistoryError, Keys,
     MalformedPart, Outline, Piece, Point, Recovered, Replay, Span, Stamp, TIME_AHEAD_MAX_MS,
-    Timeline, Walked,
+    Timeline, Walked, lacks_base,
 };
 
 /// A range ends with the slot in which the first node has returned this many bytes. Each node may send up to one page

@@ -114,6 +114,11 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
     };
     Logs::Incomplete(match merged {
         Merged::Complete => return Logs::Complete,
+        Merged::Gap { last, .. } | Merged::UnknownEnd { last, .. } if last.0 == 0 => {
+            "no disk has an intact checkpoint or start of the log, so going on can lose writes of any age, and keys \
+             may be missing or outdated"
+                .into()
+        }
         Merged::Gap { last, end, time_ms } => format!(
             "no disk has an intact entry {0}, so going on loses the writes in entries {0} to {1}{2}",
             last.next().0,

@@ -97,6 +97,10 @@ fn a_directory_of_an_earlier_cluster_is_refused_although_its_first_frame_is_dama
     assert_eq!(client(c, 0).ask("SAVE"), "OK");
     stop(&mut fleet, c);
     flip(&files(&fleet.directory(c), "checkpoint-")[0]);
+    // A repair would find the record of the cluster in the history.
+    for file in files(&fleet.directory(c), "old-") {
+        fs::remove_file(file).expect("it is ours");
+    }
     fs::rename(fleet.directory(c), fleet.directory(0)).expect("it is ours");
     [a, b].into_iter().for_each(|port| fleet.wipe(port));
     [a, b, c].into_iter().for_each(|port| fleet.restart(port));

@@ -8,7 +8,9 @@ use crate::{
         runner::Runner, shard_view::ShardView, slow_commands::SlowCommands, state::Leader,
         writer::Writer,
     },
-    replication::{log_reader::LogRead, raft_log::RaftLog, replicator::Replicator},
+    replication::{
+        disk::maybe_salvage, log_reader::LogRead, raft_log::RaftLog, replicator::Replicator,
+    },
     shard::{rollback::Rollback, state::Shard, transfer::Obstacle},
     turn::{Hooks, Turn},
     upgrade::Importer,
@@ -208,6 +210,8 @@ impl Engine {
             logged_replies.before_entries(log.committed().index);
             self.follower_reads.apply_entries(turn, log, sessions, feeds, logged_replies, lua);
             logged_replies.after_entries(turn.now.mono, log.committed().index);
+        } else {
+            maybe_salvage(log, turn.tables);
         }
         log.report_unreadable(turn);
     }

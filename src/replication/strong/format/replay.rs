@@ -30,6 +30,7 @@ pub struct Replay {
     /// Whether the node is the only member. It then keeps all that a repair has left, since no leader can supply the
     /// rest.
     is_alone: bool,
+    gaps: Gaps,
     committed: Position,
     /// The time of the last entry with data up to `committed`.
     time_ms: Option<u64>,
@@ -62,6 +63,18 @@ pub struct Replay {
     /// The names of the libraries, which a later snapshot has to delete.
     libraries: BTreeSet<Box<[u8]>>,
     counts: ChangeCounts,
+}
+
+/// What becomes of the entries after a gap in the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Gaps {
+    /// They are treated as a start of the node treats them.
+    #[default]
+    AsAtStart,
+    /// They are left for a second reading. The position is the last of them, until the log reaches it.
+    Postponed(Option<Position>),
+    /// This is that second reading, which applies them.
+    Skipped,
 }
 
 /// The position of an entry in the Raft log, and its time.
@@ -123,6 +136,41 @@ impl Replay {
         Self { is_alone, ..Self::default() }
     }
 
+    /// Starts a replay that saves the entries after a gap too. All parts must be passed to [`Replay::take`], and once
+    /// more if [`Replay::skip_gaps`] says so. One reading won't do, because a node logs the entries that it fetches for
+    /// a gap after those that follow the gap.
+    #[must_use]
+    pub fn accepting_loss() -> Self {
+        Self { gaps: Gaps::Postponed(None), ..Self::default() }
+    }
+
+    /// Ends the first reading of [`Replay::accepting_loss`]. Returns whether entries are left for a second one.
+    ///
+    /// # Errors
+    /// If an entry can't be decoded.
+    pub fn skip_gaps(&mut self, visit: Visit<'_>) -> Result<bool, MalformedPart> {
+        let Gaps::Postponed(Some(_)) = self.gaps else { return Ok(false) };
+        self.gaps = Gaps::Skipped;
+        self.commit_all(visit).map(|()| true)
+    }
+
+    /// Applies the entries that are not known to be committed.
+    ///
+    /// # Errors
+    /// If one can't be decoded.
+    pub fn commit_all(&mut self, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        self.commit_up_to(self.last(), visit)
+    }
+
+    /// Applies the entries up to one that other files show to be committed, if it is among them.
+    ///
+    /// # Errors
+    /// If one can't be decoded.
+    pub fn commit_up_to(&mut self, at: Position, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        self.commit(at);
+        self.apply_due(visit)
+    }
+
     /// Replays the next part of the checkpoint or the log, and calls `visit` for each change that takes effect with it.
     ///
     /// # Errors
@@ -135,6 +183,12 @@ impl Replay {
     /// Like [`Replay::take`], but leaves the entries that the part commits to [`Replay::apply_next`].
     pub(super) fn read(&mut self, part: Part<'_>, visit: Visit<'_>) -> Result<(), MalformedPart> {
         match part {
+            Part::Raft(record @ (Record::Commit(_) | Record::Entry { .. }))
+                if self.gaps == Gaps::Skipped =>
+            {
+                self.take_record(record, visit)?;
+            }
+            _ if self.gaps == Gaps::Skipped => {}
             Part::Adopted => self.adopt(),
             Part::Backup(version) => {
                 self.begin(version, Position::default(), Import::default(), visit);
@@ -161,6 +215,7 @@ impl Replay {
                     self.begin(Version::NONE, Position::default(), Import::default(), visit);
                     self.loading = None;
                 }
+                self.has_gap |= self.loading.is_some();
                 self.take_record(record, visit)?;
             }
         }
@@ -205,6 +260,12 @@ impl Replay {
     #[must_use]
     pub const fn has_gap(&self) -> bool {
         self.has_gap || self.loading.is_some()
+    }
+
+    /// Returns the version of the last change so far, if changes before it are missing.
+    #[must_use]
+    pub fn version_after_gap(&self) -> Option<Version> {
+        self.has_gap.then_some(self.version)
     }
 
     /// Notes an entry of the files that is not about the strong databases.
@@ -303,8 +364,8 @@ impl Replay {
         for name in &self.libraries {
             visit(Change::Library { version, stamp: Version::NONE, name, bytes: &[] });
         }
-        let Self { is_alone, promised, all_are_strong, .. } = *self;
-        let kept = Self { is_alone, promised, all_are_strong, ..Self::default() };
+        let Self { is_alone, gaps, promised, all_are_strong, .. } = *self;
+        let kept = Self { is_alone, gaps, promised, all_are_strong, ..Self::default() };
         *self = Self { committed: last, version, import, loading: Some(0), ..kept };
     }
 
@@ -318,16 +379,17 @@ impl Replay {
     fn take_record(&mut self, record: Record, visit: Visit<'_>) -> Result<(), MalformedPart> {
         match record {
             Record::Commit(at) => self.commit(at),
-            Record::Entry { previous, .. } if previous.index < self.committed.index => {}
             Record::Entry { previous, .. } if previous.index.0 == u64::MAX => {
                 return Err(MalformedPart("an entry has no index"));
             }
+            Record::Entry { previous, entry } if self.passes_over(previous, entry.term) => {}
             Record::Entry { previous, mut entry } => {
-                if self.is_alone && !self.has(previous) {
-                    self.commit(self.last());
-                    self.apply_due(visit)?;
+                if (self.is_alone || self.gaps == Gaps::Skipped) && !self.has(previous) {
+                    self.commit_all(visit)?;
                     self.open.clear();
                     (self.committed, self.due, self.has_gap) = (previous, previous.index, true);
+                    // The gap may hide the end of the initial import.
+                    self.has_own_keys |= self.gaps == Gaps::Skipped;
                 }
                 self.is_detached = !self.has(previous);
                 if !self.is_detached {
@@ -346,6 +408,25 @@ impl Replay {
             }
         }
         Ok(())
+    }
+
+    /// Whether the entry of `term` after `previous` is applied already, or is left for the second reading.
+    fn passes_over(&mut self, previous: Position, term: Term) -> bool {
+        let at = Position { term, index: previous.index.next() };
+        match self.gaps {
+            Gaps::AsAtStart => previous.index < self.committed.index,
+            Gaps::Postponed(_) | Gaps::Skipped if at <= self.committed => true,
+            Gaps::Postponed(detached) => {
+                // If a later leader has gone on without the detached entries, its own must be applied after them.
+                let is_later = detached.is_some_and(|last| last.term < term);
+                let is_postponed = is_later || !self.has(previous);
+                let detached = detached.max(is_postponed.then_some(at));
+                let is_filled = |last: &Position| !is_postponed && *last == at;
+                self.gaps = Gaps::Postponed(detached.filter(|last| !is_filled(last)));
+                is_postponed
+            }
+            Gaps::Skipped => false,
+        }
     }
 
     /// Whether `at` is the last committed entry, or one of the stored entries after it.
@@ -385,6 +466,10 @@ impl Replay {
         let Some(Entry { term, payload }) = self.open.pop_front() else { return Ok(()) };
         self.committed = Position { term, index: self.committed.index.next() };
         let Payload::Data(changes) = payload else { return Ok(()) };
+        // The first pieces of a large request may have been in the gap.
+        if self.has_gap && Change::all(changes.whole()).any(|change| change.is_none()) {
+            return Ok(());
+        }
         self.time_ms = None;
         self.apply(changes.whole(), visit)
     }
@@ -447,6 +532,18 @@ impl Replay {
             visit(change);
         }
         Ok(())
+    }
+}
+
+/// Whether a change would fill a string with zeros, or make an empty one. If earlier changes are lost, those bytes may
+/// stand for a value that the key had.
+#[must_use]
+pub fn lacks_base(tables: &Tables, change: Change<'_>) -> bool {
+    let size = |db, key| Some(tables.keys.get(db, key)?.value?.len());
+    match change {
+        Change::Expire { db, key, .. } => size(db, key).is_none(),
+        Change::Splice { db, key, offset, .. } => size(db, key).unwrap_or(0) < offset as usize,
+        _ => false,
     }
 }
 

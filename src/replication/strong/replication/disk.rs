@@ -21,7 +21,7 @@ pub struct Disk {
     pub(super) backup: Option<Version>,
     /// Whether the cluster has adopted the backup, but that is not logged yet.
     pub(super) is_adoption_unlogged: bool,
-    /// Reassembles the large changes of the checkpoint while a single node starts.
+    /// Reassembles the large changes of a checkpoint that is loaded without a [`SnapshotReader`].
     joiner: Joiner,
     pub detached: Detached,
     /// Whether databases 1 and 2 are strong according to the log.
@@ -45,7 +45,8 @@ pub(super) struct Checkpoint {
 /// The replay at startup, and what the node sets.
 impl Disk {
     /// Replays one part of the checkpoint or the log. Gaps occur only after a repair. A member of a larger cluster then
-    /// applies the log before the first gap, and notes which entries follow. A single node applies all that it can.
+    /// applies the log before the first gap, and notes which entries follow. A single node applies all that it can. So
+    /// does a member whose snapshot is damaged, but it needs an operator's consent to use the result (L29).
     pub fn recover(&mut self, part: &[u8], log: &mut RaftLog, tables: &mut Tables) {
         let is_alone = log.raft.configuration().members.len() == 1;
         let part = Part::decode(part);
@@ -58,11 +59,13 @@ impl Disk {
         match (part, &mut log.content) {
             (Some(Part::Raft(record)), _) => {
                 self.drop_backup(log, tables);
+                log.content.end_damaged_snapshot();
                 let fits = log.raft.restore(record.clone()).is_ok();
                 self.detached.replay(&record, is_alone || (fits && log.is_whole()));
-                if !fits && is_alone {
+                if !fits && (is_alone || matches!(log.content, Content::Damaged)) {
                     skip_gap(record, log, tables);
                 }
+                log.applied.on_replayed(log.raft.last().index);
                 log.replay(tables);
                 log.raft.compact(log.committed().index);
             }
@@ -86,8 +89,10 @@ impl Disk {
                 log.content = Content::Whole;
             }
             _ if is_alone => {}
-            (Some(Part::End { .. } | Part::Keys(_) | Part::Piece(_)) | None, _) => {
-                log.content = Content::Missing;
+            (None, _) | (_, Content::Missing) => log.content = Content::Missing,
+            (Some(part @ (Part::End { .. } | Part::Keys(_) | Part::Piece(_))), _) => {
+                load_keys(&part, &mut self.joiner, tables);
+                log.content = Content::Damaged;
             }
         }
     }
@@ -123,6 +128,24 @@ impl Disk {
     }
 }
 
+/// Turns the tables into a snapshot if this member was elected to go on from its damaged checkpoint (L29).
+#[cold]
+pub(crate) fn maybe_salvage(log: &mut RaftLog, tables: &mut Tables) {
+    let Some(snapshot) = log.raft.poll_salvage() else { return };
+    tracing::warn!(
+        "no member has an intact checkpoint, so the cluster goes on from what is intact on this node: keys may be \
+         missing or outdated"
+    );
+    log.replay(tables);
+    if matches!(log.content, Content::Damaged) {
+        // A version identifies the contents of the tables (I1), so the loss counts as a change.
+        tables.skip(log.import().floor(snapshot.last.term));
+        let head = Head::new(tables.version(), log.import(), snapshot);
+        let Applied { time_ms, has_standby, .. } = log.applied;
+        log.content = Content::Loaded(Head { time_ms, has_standby, ..head });
+    }
+}
+
 /// Describes a snapshot that ends at entry `last`, under the current configuration.
 fn snapshot_at(last: Position, log: &RaftLog) -> Snapshot {
     Snapshot { last, configuration: log.raft.configuration().clone().into() }
@@ -144,7 +167,7 @@ fn skip_gap(record: Record, log: &mut RaftLog, tables: &mut Tables) {
         let _ = log.raft.restore(Record::Commit(log.raft.last()));
         log.replay(tables);
         let _ = log.raft.restore(Record::Snapshot(snapshot_at(last, log)));
-        log.applied = Applied::at(last, tables, log.import());
+        log.applied = Applied::after_gap(last, tables, log.import());
         let _ = log.raft.restore(record);
     }
 }

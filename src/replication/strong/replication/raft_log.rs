@@ -30,7 +30,9 @@ use data::{
     store::strong::{Change, SnapshotId, Tables},
     tx::{Mode, Options, Tx},
 };
-use raft::{Comparison, Config, DataLoss, Fitness, Index, Position, Raft, Term, TermStarts};
+use raft::{
+    Comparison, Config, DataLoss, Fitness, Index, Position, Raft, Salvage, Term, TermStarts,
+};
 use std::sync::Arc;
 
 /// No more requests are added to an entry once it has this many bytes.
@@ -291,6 +293,7 @@ impl RaftLog {
     pub fn discard_tables(&mut self) {
         self.content = Content::Missing;
         self.raft.set_fitness(Fitness::Void);
+        self.raft.salvage = Salvage::Impossible;
     }
 }
 
@@ -315,7 +318,8 @@ impl RaftLog {
 
     /// Applies the committed entries during the replay at startup, which ignores their notes.
     pub(super) fn replay(&mut self, tables: &mut Tables) {
-        if self.is_whole() {
+        self.applied.lacks_keys = matches!(self.content, Content::Damaged);
+        if self.is_whole() || self.applied.lacks_keys {
             let outcome = self.applied.follow(&self.raft, tables, |_, _, _| {});
             while self.applied.poll_flush().is_some() {}
             self.check_applied(outcome);

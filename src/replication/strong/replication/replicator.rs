@@ -24,7 +24,7 @@ use base::{
     time::{Earliest, Instant},
 };
 use data::{command::eviction::Policy, store::strong::Tables};
-use raft::{DataLoss, Fitness, Index, Term};
+use raft::{DataLoss, Fitness, Index, Salvage, Term};
 
 /// The log of this member, with its disk and its links to the other members.
 #[derive(Clone, Debug, Hash)]
@@ -75,8 +75,11 @@ impl Replicator {
             tracing::error!(
                 "the keys in the checkpoint are damaged; this node needs a leader's copy"
             );
-            self.log.content = Content::Missing;
+            self.log.content.end_damaged_snapshot();
             self.log.raft.set_damaged();
+            if matches!(self.log.content, Content::Damaged) {
+                self.log.raft.salvage = Salvage::Possible;
+            }
         }
         if let changes @ 1.. = tables.skipped {
             tracing::warn!(
@@ -337,6 +340,7 @@ impl Replicator {
         tables: &mut Tables,
     ) {
         self.log.raft.set_fitness(Fitness::Void);
+        self.log.raft.salvage = Salvage::Impossible;
         let reader = SnapshotReader::begin(head, tables);
         self.log.content = Content::Loading { from, size, reader };
     }

@@ -40,13 +40,24 @@ const SLOW_RETRY: Millis = Millis(5000);
 pub(crate) enum Content {
     #[default]
     Whole,
-    /// The tables are damaged, or a snapshot transfer was interrupted.
+    /// The tables hold what is intact of a damaged checkpoint, and of the log after it.
+    Damaged,
+    /// An entry can't be applied, or a snapshot transfer was interrupted.
     Missing,
     /// A snapshot is being loaded. `from` is the leader and the snapshot's number, and `size` the bytes received so
     /// far.
     Loading { from: (NodeId, u64), size: u64, reader: SnapshotReader },
     /// The tables hold a complete snapshot that is not on disk yet.
     Loaded(Head),
+}
+
+impl Content {
+    /// Ends the replay of a checkpoint's snapshot whose last part is missing.
+    pub(super) fn end_damaged_snapshot(&mut self) {
+        if matches!(self, Self::Loading { .. }) {
+            *self = Self::Damaged;
+        }
+    }
 }
 
 /// The snapshot transfers that a leader has in progress.

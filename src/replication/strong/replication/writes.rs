@@ -80,7 +80,7 @@ impl Replicator {
         let Self { disk, log, .. } = self;
         match log.content {
             Content::Loaded(_) => log.raft.durable() == log.raft.last().index,
-            Content::Loading { .. } | Content::Missing => false,
+            Content::Damaged | Content::Loading { .. } | Content::Missing => false,
             Content::Whole => {
                 disk.backup.is_none() && !disk.detached.reaches_beyond(log.raft.last())
             }

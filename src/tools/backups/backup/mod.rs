@@ -8,6 +8,7 @@
 mod accounts;
 pub(crate) mod archive;
 mod cluster;
+mod damaged;
 mod directory;
 pub(crate) mod empty_directory;
 mod file;
@@ -36,7 +37,6 @@ use std::{
 
 use base::record::{Db, hlc_ms};
 use client::{LazyOptions, Targets};
-use data::store::strong::Standing;
 use log::{
     CheckpointWriter, Entry,
     backup::{self, Extension, Sizes, Writer},
@@ -53,7 +53,8 @@ use tool::{
 
 pub(crate) use accounts::{Accounts, EVENTS, account_entry, listed_users};
 use archive::{Archive, read_despite_retention};
-use directory::{DirectoryScan, Item, read_directory};
+use damaged::replay_directory;
+use directory::DirectoryScan;
 use file::Visit;
 pub(crate) use file::{BackupFile, Contents};
 use past::Past;
@@ -65,6 +66,8 @@ use sources::{Histories, Source};
 
 /// The ACL rules that allow all requests that `--from` sends.
 const USER_RULES: &str = "%R~* alldbs +info +status +select +snapshot +records";
+const NOT_CONSISTENT: &str = "this is not a consistent state: it may lack some writes, but has later ones. Keys \
+    may be missing, outdated or incomplete, and deleted ones may be back";
 const WITHOUT_USERS: &str = "users and settings are not in the file; --with-users adds them\n";
 
 /// The options of `quorate backup`. Each field has the meaning of the flag or argument of that name.
@@ -76,6 +79,7 @@ pub struct Backup<'a> {
     pub db: Vec<Db>,
     pub before: Option<Before>,
     pub with_users: bool,
+    pub accept_loss: bool,
     pub strict: bool,
     pub json: bool,
     pub login: LazyOptions<'a>,
@@ -90,6 +94,11 @@ enum Origin<'a> {
 }
 
 impl Origin<'_> {
+    /// Whether the strong databases have had these keys at one moment.
+    fn is_consistent(&self) -> bool {
+        !matches!(self, Self::Directory(_, copied) if copied.1.has_holes())
+    }
+
     /// Returns the part of the cluster that the backup covers, if that is one of several shards.
     fn part(&self) -> Option<ShardPart<'_>> {
         match self {
@@ -122,7 +131,9 @@ impl Backup<'_> {
                 groups.iter().flat_map(|group| &group.sources).try_for_each(Source::check_store)?;
                 Origin::Past(past?)
             }
-            (None, Some(dir)) => Origin::Directory(dir, Box::new(replay_directory(dir, &output)?)),
+            (None, Some(dir)) => {
+                Origin::Directory(dir, Box::new(replay_directory(dir, &output, self.accept_loss)?))
+            }
             (None, None) => Origin::Cluster,
         };
         let (part, encoded) = origin.part().map(|part| (part.json(), part.encode())).unzip();
@@ -143,6 +154,7 @@ impl Backup<'_> {
             .then(|| account_entry(lineage::KEY, parents.as_bytes(), begun_ms));
         let users = accounts.iter().flat_map(|all| all.entries(begun_ms));
         first.into_iter().chain(users).try_for_each(&mut push).map_err(failed)?;
+        let consistent = origin.is_consistent();
         let (origin, complete) = self.write(origin, &output, push)?;
         contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
@@ -157,8 +169,8 @@ impl Backup<'_> {
             let report = json!({
                 "file": self.file.to_string_lossy(), "records": records, "tombstones": tombstones,
                 "bytes": written, "uncompressed_bytes": uncompressed, "complete": complete,
-                "frame": frame, "shard": part, "last_entries": last_entries,
-                "seconds": took.as_secs_f64(),
+                "consistent": consistent, "frame": frame, "shard": part,
+                "last_entries": last_entries, "seconds": took.as_secs_f64(),
             });
             format!("{report}\n")
         } else {
@@ -234,10 +246,11 @@ impl Backup<'_> {
             Origin::Directory(dir, copied) => {
                 let (replayer, read) = *copied;
                 let slots = read.verified.owner.map_or(0, |owner| owner.slots);
-                let replay = (&read.strong, slots, read.has_lost());
+                let has_lost = read.has_lost() || read.has_holes();
+                let replay = (&read.strong, slots, has_lost);
                 write_replayed(&dir.display().to_string(), replayer, replay, output, push)?;
                 let text = format!("{}\n{}", describe_position(&read), completeness(dir, &read));
-                Ok((text, read.is_alone() && !read.has_lost() && read.part().is_none()))
+                Ok((text, read.is_alone() && !has_lost && read.part().is_none()))
             }
             Origin::Past(past) => {
                 let report = (past.describe(), past.is_complete());
@@ -272,7 +285,7 @@ impl Backup<'_> {
 /// checkpoint appears only when it is complete and durable.
 pub fn copy_keys(from: &Path, to: &Path) -> Result<(), Failure> {
     let scratch = OutputFile::temporary(from)?;
-    let (replayer, read) = replay_directory(from, &scratch)?;
+    let (replayer, read) = replay_directory(from, &scratch, false)?;
     let mut directory = Directory::own(to)?;
     let mut checkpoint =
         CheckpointWriter::begin_restored(&mut directory, Some(Extension::Modules))?;
@@ -282,34 +295,6 @@ pub fn copy_keys(from: &Path, to: &Path) -> Result<(), Failure> {
     write_replayed(&from.display().to_string(), replayer, replay, &scratch, push)?;
     checkpoint.finish(&mut directory)?;
     Ok(())
-}
-
-fn replay_directory<'a>(
-    dir: &Path,
-    output: &'a OutputFile,
-) -> Result<(Replayer<'a>, DirectoryScan), Failure> {
-    let (mut replayer, mut taken) = (Replayer::new(&output.folder, MEMORY_MAX), Ok(()));
-    let read = read_directory(dir, &mut |item| match item {
-        _ if taken.is_err() => {}
-        Item::Change(change) => taken = replayer.change(change),
-        Item::Entry(entry) => taken = replayer.take(entry),
-    })?;
-    taken.map_err(|e| Failure::disk("write temporary files in", output.folder.display(), &e))?;
-    let shown = dir.display();
-    if read.faults() > 0 {
-        return Err(Failure::Refused(format!(
-            "{shown} is damaged, and a backup would hide that; run `quorate verify {shown}`"
-        )));
-    }
-    if read.strong.following().standing() == Standing::Copying {
-        return Err(Failure::Refused(format!("{shown} has no complete copy of its source yet")));
-    } else if read.strong.has_gap() && !read.is_alone() {
-        return Err(Failure::Refused(format!(
-            "{shown} has lost a part of its keys in a repair; wait until its node has them \
-             from its peers, or use --from HOST:PORT"
-        )));
-    }
-    Ok((replayer, read))
 }
 
 /// Returns a number of records, and that of the tombstones among them if there are any.
@@ -331,6 +316,9 @@ fn completeness(dir: &Path, read: &DirectoryScan) -> String {
     let node = format!("this node {end}{written}");
     let others = verified.home.as_ref().map_or(0, |home| home.others());
     let part = read.part().map(|part| format!("only a part of the cluster: {part}\n"));
+    if read.has_holes() {
+        return part.unwrap_or_default() + NOT_CONSISTENT;
+    }
     let names = Directory::open_read_only(dir).and_then(|mut dir| log::Disk::names(&mut dir));
     if names.is_ok_and(|names| log::archive::is_archive(&names)) {
         let last = last_written_ms(dir).map_or(0, ago);
@@ -386,7 +374,7 @@ fn last_written_ms(dir: &Path) -> Option<u64> {
 fn describe_position(read: &DirectoryScan) -> String {
     let verified = &read.verified;
     let frame = format!("the state after frame {}", verified.last);
-    let lost = if read.has_lost() { ", which lacks what a repair has lost" } else { "" };
+    let lost = if read.has_lost() { ", which lacks what damage has destroyed" } else { "" };
     match &verified.home {
         Some(home) => {
             let name = home.name();

@@ -32,7 +32,7 @@ use log::{
     Entry,
     backup::{Reader, Writer},
 };
-use node::backup::{BackupWriter, CHANGE_SIZE_MAX};
+use node::backup::{BackupWriter, CHANGE_SIZE_MAX, lacks_base};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{accounts::Accounts, key_groups::KeyGroups};
@@ -105,6 +105,8 @@ pub(crate) struct Replayer<'a> {
     is_mixed: bool,
     /// Number of changes that did not fit their collection before the spill.
     mismatches: u64,
+    /// The version after which changes may lack the earlier changes of their key.
+    first_gap: Option<Version>,
 }
 
 impl<'a> Replayer<'a> {
@@ -128,6 +130,7 @@ impl<'a> Replayer<'a> {
             first_group: None,
             is_mixed: false,
             mismatches: 0,
+            first_gap: None,
         }
     }
 
@@ -177,6 +180,18 @@ impl<'a> Replayer<'a> {
         &self.libraries
     }
 
+    /// Records that changes after this version are missing.
+    pub(super) fn on_gap(&mut self, version: Version) {
+        self.first_gap.get_or_insert(version);
+        self.sinks.iter_mut().for_each(|sinks| sinks.on_gap(version));
+    }
+
+    /// Whether a change after a gap builds on bytes that its string lacks.
+    fn lacks_base(&self, change: Change<'_>) -> bool {
+        self.first_gap.is_some_and(|gap| change.version() > Some(gap))
+            && lacks_base(&self.tables, change)
+    }
+
     /// Applies a committed change to the strong databases.
     pub(crate) fn change(&mut self, change: Change<'_>) -> io::Result<()> {
         if let Change::Library { stamp, name, bytes, .. } = change {
@@ -189,6 +204,7 @@ impl<'a> Replayer<'a> {
                 Some((db, key)) if self.groups.is_sink(key) => {
                     self.change_sink((db, key), change)?
                 }
+                Some(_) if self.lacks_base(change) => self.mismatches += 1,
                 Some(_) => self.tables.apply_at(change, None),
                 None => {
                     self.tables.apply_at(change, None);
@@ -224,8 +240,9 @@ impl<'a> Replayer<'a> {
 
     /// Passes a change of a sink on to the replay of the sinks. A copy from another name is passed on as its result.
     fn change_sink(&mut self, (db, key): (StrongDb, &[u8]), change: Change<'_>) -> io::Result<()> {
-        let Self { folder, memory_max, tables, sinks, .. } = self;
-        let sinks = sinks.get_or_insert_with(|| Box::new(Self::new(folder, *memory_max)));
+        let Self { folder, memory_max, tables, sinks, first_gap, .. } = self;
+        let new = || Box::new(Self { first_gap: *first_gap, ..Self::new(folder, *memory_max) });
+        let sinks = sinks.get_or_insert_with(new);
         let deletion = match change {
             Change::Copy { version, from: (_, source, _), .. } if source != key => {
                 Change::Delete { db, version, key }
@@ -338,6 +355,8 @@ impl<'a> Replayer<'a> {
     ) -> io::Result<u64> {
         let Self { folder, memory_max, store, tables, parts, flushed, groups, links, .. } = self;
         let mut mismatches = self.mismatches + tables.skipped;
+        let first_gap = self.first_gap;
+        let empty = || Self { first_gap, ..Self::new(folder, memory_max) };
         if let Some(sinks) = self.sinks {
             mismatches += sinks.drain(strong, done, 0.0, visit)?;
         }
@@ -355,13 +374,12 @@ impl<'a> Replayer<'a> {
         let files: Vec<_> = parts.into_iter().map(finish).collect::<Result<_, _>>()?;
         let (links, share) = (Rc::new(links), share / PARTS as f64);
         if !links.is_empty() {
-            let mut linked = Self { groups: Rc::clone(&links), ..Self::new(folder, memory_max) };
+            let mut linked = Self { groups: Rc::clone(&links), ..empty() };
             linked.take_linked(&files)?;
             mismatches += linked.drain(strong, done, 0.0, visit)?;
         }
         for (index, file) in files.into_iter().enumerate() {
-            let mut part =
-                Self { flushed, groups: Rc::clone(&groups), ..Self::new(folder, memory_max) };
+            let mut part = Self { flushed, groups: Rc::clone(&groups), ..empty() };
             let mut reader = reopen(&file)?;
             while let Some(block) = reader.next_block()? {
                 block.into_iter().try_for_each(|entry| part.take_unlinked(entry, &links))?;

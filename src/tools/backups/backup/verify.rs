@@ -110,7 +110,8 @@ fn describe_raft(strong: &Replay) -> String {
     format!("term {term}, committed up to entry {commit}{open}{gap}")
 }
 
-fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flushes: u64) -> String {
+fn describe(read: &DirectoryScan, flushes: u64) -> String {
+    let DirectoryScan { verified, strong, malformed, .. } = read;
     let mut text = String::new();
     let mut line = |name: &str, content: &dyn Display| {
         // Writing to a string can't fail.
@@ -181,7 +182,7 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
 }
 
 fn to_json(directory: &str, read: &DirectoryScan, flushes: u64) -> Json {
-    let DirectoryScan { verified, strong, malformed } = read;
+    let DirectoryScan { verified, strong, malformed, .. } = read;
     let owner = verified.home.as_ref().map(|home| {
         let (node, cluster) = (home.node.index(), format!("{:016x}", home.cluster));
         json!({ "node": node, "name": home.name(), "cluster": cluster })

@@ -204,7 +204,7 @@ impl Tables {
     /// Counts a change that does not match its key and is skipped. That happens only after a repair has left a gap in
     /// the changes, which makes the ranks in later edits meaningless.
     #[cold]
-    pub(super) fn skip(&mut self, version: Version) {
+    pub fn skip(&mut self, version: Version) {
         (self.version, self.skipped) = (self.version.max(version), self.skipped + 1);
     }
 }

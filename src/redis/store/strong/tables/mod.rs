@@ -35,7 +35,7 @@ pub struct Tables {
     version: Version,
     /// A scratch tree in which small collections are edited.
     scratch: Tree,
-    /// How many changes of collections had no effect, because an earlier change of their key is missing.
+    /// How many changes had no effect, because an earlier change of their key is missing.
     pub skipped: u64,
 }
 

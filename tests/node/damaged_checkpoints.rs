@@ -1,0 +1,99 @@
+//! An operator accepts the loss after the checkpoints of most members were damaged, and no history is left.
+
+use base::{
+    limits::Limits,
+    probe::{Mutant, plant},
+    time::Millis,
+};
+use harness::cluster::{Cluster, Setup};
+
+const KEYS: usize = 40;
+const VALUE: &str = "0123456789012345678901234567890123456789";
+
+fn ask(cluster: &mut Cluster, node: usize, request: &str) -> String {
+    let client = cluster.connect(node);
+    cluster.send(client, format!("{request}\n").as_bytes());
+    cluster.advance_until(Millis(20_000), |cluster| cluster.peek_received(client) > 0);
+    String::from_utf8(cluster.take_received(client)).expect("text").trim_end().to_owned()
+}
+
+/// Writes keys before and after a checkpoint, while only the first nodes run. Each of those then loses the part of its
+/// checkpoint that `parts` has for it. All start again, and an operator accepts the loss.
+fn rescued(parts: &[usize]) -> Cluster {
+    let limits = Limits { checkpoint_slice: 300, ..Setup::default().limits };
+    let mut cluster = Cluster::new(Setup { limits, ..Setup::default() });
+    cluster.advance(Millis(3000));
+    assert_eq!(ask(&mut cluster, 0, "SET first 1"), "OK");
+    cluster.advance(Millis(1000));
+    (parts.len()..3).for_each(|node| cluster.crash(node));
+    cluster.advance(Millis(3000));
+    for key in 0..KEYS {
+        assert_eq!(ask(&mut cluster, 0, &format!("SET k{key} {VALUE}")), "OK");
+    }
+    cluster.advance(Millis(1000));
+    (0..parts.len()).for_each(|node| assert_eq!(ask(&mut cluster, node, "SAVE"), "OK"));
+    for key in 0..KEYS {
+        assert_eq!(ask(&mut cluster, 0, &format!("APPEND k{key} +")), "41");
+    }
+    assert_eq!(ask(&mut cluster, 0, "SET last 1"), "OK");
+    cluster.advance(Millis(1000));
+    for (node, part) in parts.iter().enumerate() {
+        cluster.crash(node);
+        cluster.disk_mut(node).damage_checkpoint(*part);
+    }
+    (0..3).for_each(|node| cluster.restart(node));
+    cluster.advance(Millis(10_000));
+    assert!(ask(&mut cluster, 2, "GET first").starts_with("NOREPLICAS"), "the members must wait");
+    assert_eq!(ask(&mut cluster, 2, "MEMBERS RESCUE NONE ACCEPT-LOSS"), "OK");
+    cluster.advance(Millis(10_000));
+    cluster
+}
+
+fn with<T>(bug: Mutant, run: impl FnOnce() -> T) -> T {
+    plant(Some(bug));
+    let result = run();
+    plant(None);
+    result
+}
+
+fn sizes(cluster: &mut Cluster) -> [String; 3] {
+    [0, 1, 2].map(|node| ask(cluster, node, "DBSIZE"))
+}
+
+#[test]
+fn the_members_that_were_ahead_answer_reads() {
+    let replies = || {
+        let mut cluster = rescued(&[3, 5]);
+        [0, 1, 2].map(|node| ask(&mut cluster, node, "GET first"))
+    };
+    assert_eq!(replies(), ["1"; 3]);
+    assert_ne!(with(Mutant::AwaitsDroppedCommit, replies), ["1"; 3]);
+}
+
+#[test]
+fn an_older_log_that_is_intact_goes_before_a_damaged_one() {
+    let last = || ask(&mut rescued(&[3, 5]), 2, "EXISTS last");
+    assert_eq!(last(), "0");
+    assert_eq!(with(Mutant::PrefersDamagedLog, last), "1");
+}
+
+/// Part 0 has the position of the snapshot, part 1 its notes, and the next ones its keys.
+#[test]
+fn the_members_go_on_from_the_rest_of_a_checkpoint_if_all_are_damaged() {
+    for (parts, kept) in [([0; 3], KEYS..=KEYS), ([1; 3], KEYS..=KEYS), ([3, 4, 5], 30..=KEYS - 1)]
+    {
+        let mut cluster = rescued(&parts);
+        let values = (0..KEYS).map(|key| ask(&mut cluster, key % 3, &format!("GET k{key}")));
+        let values = Vec::from_iter(values.filter(|value| value != "Not Found"));
+        assert!(kept.contains(&values.len()), "{parts:?}: {}", values.len());
+        assert!(values.iter().all(|value| *value == format!("{VALUE}+")), "{values:?}");
+        assert_eq!(ask(&mut cluster, 1, "INCR last"), "2");
+
+        let before = sizes(&mut cluster);
+        (0..3).for_each(|node| cluster.crash(node));
+        (0..3).for_each(|node| cluster.restart(node));
+        cluster.advance(Millis(5000));
+        assert_eq!(sizes(&mut cluster), before);
+        assert_eq!([0, 1, 2].map(|node| ask(&mut cluster, node, "GET last")), ["2"; 3]);
+    }
+}
