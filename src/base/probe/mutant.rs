@@ -426,6 +426,14 @@ named! {
         IgnoresFormerSource => "ignores_former_source",
         /// The status names no problem.
         HidesProblems => "hides_problems",
+        /// A node that reaches no majority only reports that members are down, and stays ready.
+        HidesMissingMajority => "hides_missing_majority",
+        /// The status does not say how to go on without a majority that is gone for good.
+        HidesRescue => "hides_rescue",
+        /// The status advises `--cold-start` for the members that have lost their data, and not for those that vote.
+        AdvisesWrongMembers => "advises_wrong_members",
+        /// The status says that going on after a gap in the logs keeps the entries behind the gap.
+        UnderstatesLoss => "understates_loss",
         /// The status lists the last problems of a member that is out of reach.
         ListsStaleProblems => "lists_stale_problems",
         /// A node serves an RDB dump although the weaker databases have keys.

@@ -1,6 +1,7 @@
 //! The [`Cluster`]: its state, its inputs, and what it answers about this node's status.
 
 use crate::{
+    advice::Advice,
     bootstrap::Bootstrap,
     disaster::{self, Disaster, DisasterKind, Logs, Phase},
     identity::Identity,
@@ -701,7 +702,7 @@ impl Cluster {
 
     /// If this node is displaced, returns why it serves no data and what the operator should do.
     #[must_use]
-    pub fn fence_reason(&self) -> Option<&str> {
+    pub fn fence_reason(&self) -> Option<&Advice> {
         self.identity.fence_reason(&self.peers, self.is_bootstrapped())
     }
 

@@ -2,13 +2,20 @@
 //! continuing. The texts appear in log messages, error replies and INFO.
 
 use crate::{
+    advice::{Advice, Remedy, Who},
     cluster::Cluster,
     disaster::{self, Logs},
     peers::{NotVoting, Output},
     status::Status,
 };
-use base::{protocol::Protocol, record::NodeId};
+use base::{
+    probe::{Mutant, planted},
+    protocol::Protocol,
+    record::NodeId,
+};
 use net::wire::{Greeting, Hello, PROTOCOL};
+
+const TOO_MANY: &str = "too many nodes may have lost writes";
 
 /// A node that has sent a hello.
 #[derive(Debug)]
@@ -103,13 +110,13 @@ impl Cluster {
 }
 
 /// Describes the wait of a node that was only killed. `absent` names the members that it waits for.
-fn after_kill(absent: &str) -> String {
+fn after_kill(absent: &str) -> Advice {
     let state =
         "this node was not shut down cleanly, and compares its log with those of the others";
     if absent.is_empty() {
-        format!("{state}; wait")
+        Advice::new(state).advise(Remedy::Wait)
     } else {
-        format!("{state}: waiting for {absent}")
+        Advice::new(format!("{state}: waiting for {absent}"))
     }
 }
 
@@ -121,7 +128,7 @@ impl Cluster {
         Some(if self.is_empty_learner() {
             "this node is joining the cluster".to_owned()
         } else if let Some(obstacle) = self.obstacle() {
-            obstacle
+            obstacle.to_string()
         } else if self.is_restoring() {
             self.not_bootstrapped("merging the restored backups")
         } else if self.is_recovering() && self.disaster.was_killed {
@@ -141,9 +148,9 @@ impl Cluster {
     }
 
     /// Describes what keeps the cluster from continuing, and what to do about it, if that needs an operator or members
-    /// that are down.
+    /// that are down. The advice has no remedy if the members only wait for each other.
     #[must_use]
-    pub fn obstacle(&self) -> Option<String> {
+    pub fn obstacle(&self) -> Option<Advice> {
         self.backup_guard
             .advice(&self.peers.members)
             .or_else(|| self.outdated_majority())
@@ -163,18 +170,18 @@ impl Cluster {
     }
 
     /// Names the members that run a release that is too old, if there is no majority without them.
-    fn outdated_majority(&self) -> Option<String> {
+    fn outdated_majority(&self) -> Option<Advice> {
         let names = self.peers.names(|peer| self.is_outdated(peer.id));
         (!names.is_empty() && !self.peers.quorums.is_met(self.peers.reachable())).then(|| {
-            format!(
-                "this node is upgraded, and waits for {names}, which ran an earlier release when last heard; \
-                 upgrade them now"
-            )
+            let finding = format!(
+                "this node is upgraded, and waits for {names}, which ran an earlier release when last heard"
+            );
+            Advice::by_hand(finding, "upgrade them now")
         })
     }
 
     /// Says what to do if members have lost too much data for a recovery, or if this node's recovery lacks voters.
-    fn too_many_losses(&self) -> Option<String> {
+    fn too_many_losses(&self) -> Option<Advice> {
         let (peers, own) = (&self.peers, self.status().reason());
         let (voters, count, _) = peers.quorums.tally(peers.those(|peer| peer.votes));
         let (intact, all, needed_of_all) = disaster::intact_voters(peers, self.votes());
@@ -197,71 +204,92 @@ impl Cluster {
         }
         if !absent.is_empty() {
             let lack = format!("needs {needed} that vote, reached {voters}");
-            return Some(if is_stuck {
+            return Some(Advice::new(if is_stuck {
                 format!("{stuck}; a disaster recovery start waits for {absent}")
             } else {
                 format!("this node may have lost writes and {lack}: waiting for {absent}")
-            });
+            }));
         }
-        let voting = if self.votes() {
-            peers.members.name(peers.me()).to_owned()
+        Some(if self.votes() || peers.iter().any(|peer| peer.votes) {
+            self.advise_voters(stuck)
         } else {
-            peers.names(|peer| peer.votes)
+            self.advise_without_voters(&stuck)
+        })
+    }
+
+    /// Says how to go on if all members are present, and too few of them still vote.
+    fn advise_voters(&self, stuck: String) -> Advice {
+        let (peers, own) = (&self.peers, self.status().reason());
+        let voting = if self.votes() {
+            vec![peers.me()]
+        } else {
+            peers.iter().filter(|peer| peer.votes).map(|peer| peer.id).collect()
         };
-        if !voting.is_empty() {
-            let may_merge = peers.reasons(own).any(|(_, why)| why == NotVoting::Damaged)
-                && disaster::blockers(peers, own, true).is_empty();
-            let unless =
-                if may_merge { "they merge their logs within seconds; if not, and " } else { "" };
-            return Some(format!(
-                "{stuck}; {unless}if their directories are the right ones, restart {voting} with --cold-start to go \
-                 on from all disks, without the writes that none of them has. This does the same without a \
-                 restart: quorate members rescue --accept-loss"
-            ));
-        }
-        // Members with intact logs have given up their votes for a merge, so the number says nothing then.
-        let is_merge = matches!(self.logs, Logs::Merging | Logs::Incomplete(_));
-        let stuck = if is_merge { "too many nodes may have lost writes" } else { &stuck };
-        let missing = match &self.logs {
-            Logs::Merging => return Some(format!("{stuck}; they are merging their logs")),
-            Logs::Incomplete(missing) => format!("{missing}; "),
-            Logs::Complete | Logs::Unmerged => String::new(),
-        };
-        let blockers = disaster::blockers(peers, own, self.logs == Logs::Complete);
-        if !missing.is_empty()
-            && blockers.iter().all(|(_, why)| *why == NotVoting::Damaged)
-            && !blockers.is_empty()
-        {
-            return Some(format!(
-                "{stuck}; {missing}to go on, run: quorate members rescue --accept-loss"
-            ));
-        }
-        let advice = blockers.into_iter().map(|(member, why)| self.advice(member, why));
-        match Vec::from_iter(advice).join("; ") {
-            advice if advice.is_empty() => {
-                Some(format!("{stuck}; a disaster recovery start is under way"))
+        let is_named = |id: &NodeId| voting.contains(id) != planted(Mutant::AdvisesWrongMembers);
+        let named = Who::of(&peers.members, peers.members.ids().filter(is_named));
+        let may_merge = peers.reasons(own).any(|(_, why)| why == NotVoting::Damaged)
+            && disaster::blockers(peers, own, true).is_empty();
+        let unless =
+            if may_merge { "they merge their logs within seconds; if not, and " } else { "" };
+        Advice::new(stuck)
+            .then(
+                &format!("; {unless}if their directories are the right ones, "),
+                Remedy::ColdStart(named),
+            )
+            .note(" to go on from all disks, without the writes that none of them has")
+            .then(". This does the same without a restart: ", Remedy::Rescue { dead: Vec::new() })
+    }
+
+    /// Says how to go on if all members are present, and none of them votes.
+    fn advise_without_voters(&self, stuck: &str) -> Advice {
+        let advice = match &self.logs {
+            // Members with intact logs have given up their votes for a merge, so the number says nothing then.
+            Logs::Merging => {
+                return Advice::new(format!("{TOO_MANY}; they are merging their logs"));
             }
-            advice => Some(format!("{stuck}; {missing}a disaster recovery start waits: {advice}")),
+            Logs::Incomplete(missing) => Advice::new(TOO_MANY).announce(missing),
+            Logs::Complete | Logs::Unmerged => Advice::new(stuck),
+        };
+        let blockers =
+            disaster::blockers(&self.peers, self.status().reason(), self.logs == Logs::Complete);
+        if blockers.is_empty() {
+            let stuck = if advice.last_kept().is_some() { TOO_MANY } else { stuck };
+            return Advice::new(format!("{stuck}; a disaster recovery start is under way"));
         }
+        if advice.last_kept().is_some()
+            && blockers.iter().all(|(_, why)| *why == NotVoting::Damaged)
+        {
+            return advice.then("; to go on, run: ", Remedy::Rescue { dead: Vec::new() });
+        }
+        let mut advice = advice.note("; a disaster recovery start waits: ");
+        for (at, (member, why)) in blockers.into_iter().enumerate() {
+            advice = self.advise_blocker(advice.note(if at == 0 { "" } else { "; " }), member, why);
+        }
+        advice
     }
 
     /// Says what to do about a member whose data keeps a disaster recovery start from beginning.
-    fn advice(&self, member: NodeId, why: NotVoting) -> String {
-        let name = self.peers.members.name(member);
+    fn advise_blocker(&self, advice: Advice, member: NodeId, why: NotVoting) -> Advice {
+        let members = &self.peers.members;
+        let advice = advice.note(members.name(member));
         match why {
-            NotVoting::Empty => format!(
-                "{name} has no data (is its directory the right one? if so, restart the others \
-                 with --cold-start)"
-            ),
-            NotVoting::Restored => format!(
-                "{name} has the data of a backup or an unfinished copy (to complete a restore, \
-                 move the files of the others aside; --cold-start on those goes on from their data instead)"
-            ),
-            _ => {
-                format!(
-                    "{name} was repaired (restart it with --cold-start to go on without what it lost)"
-                )
+            NotVoting::Empty => {
+                let others = Who::of(members, members.ids().filter(|id| *id != member));
+                let cold_start = Remedy::ColdStart(others.called("the others"));
+                advice
+                    .then(" has no data (is its directory the right one? if so, ", cold_start)
+                    .note(")")
             }
+            NotVoting::Restored => advice
+                .note(" has the data of a backup or an unfinished copy")
+                .then(
+                    " (to complete a restore, ",
+                    Remedy::by_hand("move the files of the others aside"),
+                )
+                .note("; --cold-start on those goes on from their data instead)"),
+            _ => advice
+                .then(" was repaired (", Remedy::ColdStart(Who::of(members, [member]).called("it")))
+                .note(" to go on without what it lost)"),
         }
     }
 }

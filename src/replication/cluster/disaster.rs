@@ -23,6 +23,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
+    advice::Missing,
     bootstrap,
     peers::{NotVoting, Peer, Peers},
 };
@@ -49,8 +50,8 @@ pub enum Logs {
     #[default]
     Unmerged,
     Merging,
-    /// Acknowledged writes may be missing. The text says which.
-    Incomplete(String),
+    /// Acknowledged writes may be missing.
+    Incomplete(Missing),
     Complete,
 }
 

@@ -5,7 +5,10 @@
 //!   the wrong one. This ends when such a quorum appears.
 //! - It is a clone of a member that runs elsewhere. This never ends.
 
-use crate::peers::Peers;
+use crate::{
+    advice::{Advice, Remedy},
+    peers::Peers,
+};
 use base::{
     members::{ClusterIdentity, Configuration, Members, Votes},
     probe::{Hook, reached},
@@ -21,9 +24,9 @@ pub(crate) struct Identity {
     /// The peers that belonged to this node's cluster at their last handshake.
     confirmed: Votes,
     /// If another cluster claims this node's address: a message that explains this and says what to do.
-    claim: Option<String>,
+    claim: Option<Advice>,
     /// If this node is a clone of a member: a message that explains this and says what to do.
-    clone: Option<String>,
+    clone: Option<Advice>,
 }
 
 impl Identity {
@@ -46,13 +49,13 @@ impl Identity {
     }
 
     /// If this node is displaced, returns why, and what to do.
-    pub(crate) fn fence_reason(&self, peers: &Peers, is_bootstrapped: bool) -> Option<&str> {
+    pub(crate) fn fence_reason(&self, peers: &Peers, is_bootstrapped: bool) -> Option<&Advice> {
         let is_confirmed = || {
             is_bootstrapped
                 && peers.iter().any(|peer| self.confirmed.contains(peer.id))
                 && peers.quorums.is_met(self.confirmed.with(Votes::from_iter([peers.me()])))
         };
-        self.clone.as_deref().or_else(|| self.claim.as_deref().filter(|_| !is_confirmed()))
+        self.clone.as_ref().or_else(|| self.claim.as_ref().filter(|_| !is_confirmed()))
     }
 
     /// Records that a peer belongs to this node's cluster. Returns whether that was not known before.
@@ -73,23 +76,31 @@ impl Identity {
             Some(own) => format!("its data directory is of {own}"),
             None => "it was started to form a new cluster".to_owned(),
         };
-        self.claim = Some(format!(
-            "this node serves no data: {own}, but {claimant} has it as a member of {cluster}. If this node \
-             has lost its disk or got a wrong one, stop it, move its directory aside, and start it with \
-             --join {claimant}. If {claimant} is the one with the wrong directory, stop that, and restart \
-             this node"
-        ));
+        let here =
+            format!("stop it, move its directory aside, and start it with --join {claimant}");
+        let advice = Advice::new(format!(
+            "this node serves no data: {own}, but {claimant} has it as a member of {cluster}"
+        ))
+        .then(". If this node has lost its disk or got a wrong one, ", Remedy::by_hand(here))
+        .then(
+            &format!(". If {claimant} is the one with the wrong directory, "),
+            Remedy::by_hand("stop that, and restart this node"),
+        );
+        self.claim = Some(advice);
     }
 
     /// Records that this node is a clone of a member. `evidence` says how that was detected.
     pub(crate) fn on_cloned(&mut self, members: &Members, evidence: &str) {
         reached(Hook::CopyStoodAside);
         let (id, own) = (members.me().0, members.address(members.me()));
-        self.clone = Some(format!(
-            "this node serves no data: its directory is a copy of that of member {id}, for {evidence}. Stop \
-             this node. To make it a member of its own, start it with another address, --join and an empty \
+        let steps = format!(
+            "Stop this node. To make it a member of its own, start it with another address, --join and an empty \
              directory; if member {id} is gone for good, first run: quorate members replace {id} --with {own} \
              --dead"
-        ));
+        );
+        let finding = format!(
+            "this node serves no data: its directory is a copy of that of member {id}, for {evidence}"
+        );
+        self.clone = Some(Advice::new(finding).then(". ", Remedy::by_hand(steps)));
     }
 }

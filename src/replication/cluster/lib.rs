@@ -29,6 +29,7 @@
 //! is only told their results. The rules are in `docs/internals/overview.md` and `docs/internals/membership.md` (M1 to
 //! M11).
 
+pub use advice::{Advice, Missing, Remedy, Who};
 pub use changes::{Objection, Pending, Progress};
 pub use cluster::{Cluster, IdentityError};
 pub use diagnosis::Caller;
@@ -38,6 +39,7 @@ pub use rollback::Rollback;
 pub use startup::Startup;
 pub use status::{Directory, Event, Status};
 
+mod advice;
 mod bootstrap;
 mod changes;
 mod cluster;

@@ -8,6 +8,7 @@
 //! If a majority still votes, the cluster is running, and the backup has only replaced one lost disk. Then the node
 //! recovers like an empty one.
 
+use crate::advice::{Advice, Remedy};
 use base::{
     members::{Members, Quorums, Votes},
     record::NodeId,
@@ -44,17 +45,19 @@ impl BackupGuard {
         *self = Self::default();
     }
 
-    /// Returns a message that names the members that keep the restored cluster from forming, and says what to do.
-    pub(crate) fn advice(&self, members: &Members) -> Option<String> {
+    /// Names the members that keep the restored cluster from forming, and says what to do.
+    pub(crate) fn advice(&self, members: &Members) -> Option<Advice> {
         let refused = members.peers().filter(|id| self.refused.contains(*id));
         let names = refused.map(|id| members.name(id)).collect::<Vec<_>>().join(", ");
         let own = &members.own().name;
         (!names.is_empty()).then(|| {
-            format!(
-                "{own} was restored from a backup, but data from before the restore are on {names}. To \
-                 complete the restore, stop all nodes, move the files in the data directory of {names} aside, \
-                 and start all again. To give up the restore, restart only {own}, with an empty directory"
-            )
+            let complete = format!(
+                "stop all nodes, move the files in the data directory of {names} aside, and start all again"
+            );
+            let give_up = format!("restart only {own}, with an empty directory");
+            Advice::new(format!("{own} was restored from a backup, but data from before the restore are on {names}"))
+                .then(". To complete the restore, ", Remedy::by_hand(complete))
+                .then(". To give up the restore, ", Remedy::by_hand(give_up))
         })
     }
 
@@ -99,7 +102,7 @@ impl BackupGuard {
             // An earlier release reports its bootstrap only after the hello.
             return None;
         }
-        self.advice(members)
+        self.advice(members).map(|advice| advice.to_string())
     }
 
     /// Returns false if this frame would make a restored node learn of another bootstrap.

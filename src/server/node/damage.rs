@@ -8,7 +8,7 @@ use base::{
     probe::{Mutant, planted},
     time::{Instant, Millis},
 };
-use cluster::Logs;
+use cluster::{Advice, Logs, Missing, Remedy};
 use jiff::Timestamp;
 use strong::Merged;
 
@@ -88,21 +88,27 @@ impl Damage {
         self.count
     }
 
-    /// Returns the text for the status. `is_recovering` is whether this node waits for data from its peers.
-    pub(crate) fn problem(&self, now: Instant, is_recovering: bool) -> Option<String> {
+    /// Returns the problem for the status. `is_recovering` is whether this node waits for data from its peers.
+    pub(crate) fn problem(&self, now: Instant, is_recovering: bool) -> Option<Advice> {
         let (found, description) = self.last.as_ref()?;
-        let state = match self.repair {
-            Repair::Wanted | Repair::Begun => "a checkpoint is replacing it; don't stop this node",
-            Repair::Failed => {
-                "no checkpoint fits on the disk; free some space, and don't stop this node"
+        let advice =
+            |state| Advice::new(format!("damage in the data directory ({description}): {state}"));
+        let keep_running = Remedy::by_hand("don't stop this node");
+        Some(match self.repair {
+            Repair::Wanted | Repair::Begun => {
+                advice("a checkpoint is replacing it").advise(keep_running)
             }
-            Repair::NotNeeded if is_recovering => "this node recovers from its peers",
+            Repair::Failed => advice("no checkpoint fits on the disk")
+                .advise(Remedy::FreeDisk)
+                .then(", and ", keep_running),
+            Repair::NotNeeded if is_recovering => {
+                advice("this node recovers from its peers").advise(Remedy::Wait)
+            }
             Repair::NotNeeded if now < *found + SHOWN_FOR => {
-                "the files are repaired, but check the disk"
+                advice("the files are repaired").then(", but ", Remedy::by_hand("check the disk"))
             }
             Repair::NotNeeded => return None,
-        };
-        Some(format!("damage in the data directory ({description}): {state}"))
+        })
     }
 }
 
@@ -112,7 +118,18 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
         let time = time_ms.and_then(|ms| Timestamp::from_millisecond(ms.cast_signed()).ok());
         time.map(|time| format!(", logged since {time}")).unwrap_or_default()
     };
-    Logs::Incomplete(match merged {
+    let last_kept = match merged {
+        Merged::Gap { last, end, .. } => {
+            if planted(Mutant::UnderstatesLoss) {
+                end.0
+            } else {
+                last.0
+            }
+        }
+        Merged::UnknownEnd { last, .. } => last.0,
+        Merged::Complete | Merged::OnlyLog => u64::MAX,
+    };
+    let text = match merged {
         Merged::Complete => return Logs::Complete,
         Merged::Gap { last, .. } | Merged::UnknownEnd { last, .. } if last.0 == 0 => {
             "no disk has an intact checkpoint or start of the log, so going on can lose writes of any age, and keys \
@@ -133,7 +150,8 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
         Merged::OnlyLog => {
             "the strong databases are complete, but the damage may have hit all copies of a write to database 1".into()
         }
-    })
+    };
+    Logs::Incomplete(Missing { text, last_kept })
 }
 
 #[cfg(test)]
@@ -153,7 +171,9 @@ mod tests {
             damage.maybe_begin_repair(&mut checkpoint);
         }
         assert!(!damage.needs_repair() && checkpoint.is_idle());
-        assert!(damage.problem(Instant::ZERO, false).is_some_and(|text| text.contains("repaired")));
+        assert!(
+            damage.problem(Instant::ZERO, false).is_some_and(|it| it.text().contains("repaired"))
+        );
         assert_eq!(damage.problem(Instant::ZERO + SHOWN_FOR, false), None);
     }
 }

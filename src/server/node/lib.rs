@@ -66,8 +66,11 @@ pub use crate::{
     numbering::StrongDatabases,
     standby::{FeederFailures, FeederTask, FeederWork},
 };
-pub use admin::cluster_problems::cluster_problems;
-pub use cluster::discovery;
+pub use admin::{
+    cluster_problems::cluster_problems,
+    diagnosis::{OwnStatus, own_status},
+};
+pub use cluster::{Advice, Remedy, discovery};
 pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};
 
 pub mod backup;

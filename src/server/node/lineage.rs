@@ -4,6 +4,7 @@
 //! it in an archive, to tell a restored cluster from an unrelated one.
 
 use base::{members::ClusterIdentity, record::Db};
+use cluster::{Advice, Remedy};
 use data::store::{Databases, Store};
 use log::Entry;
 
@@ -37,21 +38,27 @@ pub(crate) fn write_checkpoint(own: Option<ClusterIdentity>, store: &Store, out:
     }
 }
 
-/// Returns the text of a problem if the cluster `own` has ignored the data that `archived` had left in its archive.
+/// Returns a problem if the cluster `own` has ignored the data that `archived` had left in its archive.
 /// The shards of one cluster have different identities, and share an archive.
 pub(crate) fn problem(
     own: ClusterIdentity,
     archived: ClusterIdentity,
     Databases { store, strong }: Databases<'_>,
-) -> Option<String> {
+) -> Option<Advice> {
     let parents = store.get(Db::USERS, KEY).and_then(|record| decode(record.value?));
     let is_related =
         parents.is_some_and(|all| !all.contains(&own)) || strong.metadata.shard_state().is_some();
     (archived.formed_ms() < own.formed_ms() && !is_related).then(|| {
-        format!(
-            "the archive has the data of an earlier cluster, {archived}, and this cluster was not restored from it. \
-             If this cluster has the right data or is a standby, restart its nodes with another --archive. If it has \
-             started empty by mistake, run `quorate restore ARCHIVE --to NODE`, which overwrites keys"
+        Advice::new(format!(
+            "the archive has the data of an earlier cluster, {archived}, and this cluster was not restored from it"
+        ))
+        .then(
+            ". If this cluster has the right data or is a standby, ",
+            Remedy::by_hand("restart its nodes with another --archive"),
+        )
+        .then(
+            ". If it has started empty by mistake, ",
+            Remedy::by_hand("run `quorate restore ARCHIVE --to NODE`, which overwrites keys"),
         )
     })
 }

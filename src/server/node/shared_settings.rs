@@ -3,6 +3,7 @@
 
 use crate::wire::Frame;
 use base::{protocol::Protocol, record::Db};
+use cluster::{Advice, Remedy};
 use data::command::parameters::Settings;
 
 /// The first protocol with [`Frame::Settings`].
@@ -37,7 +38,7 @@ impl SharedSettings {
 
 /// Describes the differences between these members that clients can notice, if there are any. The text does not depend
 /// on the order of the members, so that all of them report the same problem.
-pub(crate) fn problem(mut members: Vec<(&str, SharedSettings)>) -> Option<String> {
+pub(crate) fn problem(mut members: Vec<(&str, SharedSettings)>) -> Option<Advice> {
     members.sort_by_key(|(name, _)| *name);
     let split = |has: fn(&SharedSettings) -> bool| {
         let [with, without] = [true, false].map(|wanted| {
@@ -60,6 +61,7 @@ pub(crate) fn problem(mut members: Vec<(&str, SharedSettings)>) -> Option<String
     });
     let differences = Vec::from_iter([eviction, name, roles].into_iter().flatten()).join("; ");
     (!differences.is_empty()).then(|| {
-        format!("give all members the same settings, including --like-redis: {differences}")
+        let align = Remedy::by_hand("give all members the same settings, including --like-redis");
+        Advice::new("").then("", align).note(": ").note(&differences)
     })
 }

@@ -300,7 +300,7 @@ fn damage_to_all_members_waits_for_an_operator() {
             if is_disaster { Status::Voting } else { Status::Recovering(NotVoting::Damaged) };
         assert_eq!(three.statuses(), [expected; 3]);
         let advice = three.members[0].cluster.obstacle();
-        assert_eq!(advice.is_some_and(|text| text.contains("--cold-start")), !is_disaster);
+        assert_eq!(advice.is_some_and(|it| it.text().contains("--cold-start")), !is_disaster);
     }
 }
 
@@ -315,7 +315,8 @@ fn an_intact_member_joins_a_repair_that_begins_once_the_logs_are_complete() {
     three.connect_all();
     assert!(three.members[0].cluster.blocks_repair());
     three.members[0].cluster.handle_own_loss(NotVoting::Intact, BATCH);
-    for logs in [Logs::Merging, Logs::Incomplete("entry 7".to_owned()), Logs::Complete] {
+    let missing = crate::Missing { text: "entry 7".to_owned(), last_kept: 6 };
+    for logs in [Logs::Merging, Logs::Incomplete(missing), Logs::Complete] {
         three.members[0].cluster.set_logs(logs.clone());
         three.connect_all();
         assert_eq!(three.statuses() == [Status::Voting; 3], logs == Logs::Complete);

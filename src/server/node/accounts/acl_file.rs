@@ -19,6 +19,7 @@ use base::{
     shards::Catalog,
     time::{Instant, Millis, Now},
 };
+use cluster::Advice;
 use data::{
     acl::{AclFile, EditTarget, FileHistory, FileReport},
     command::op::{Action, Answer, Op},
@@ -177,10 +178,12 @@ impl AclFiles {
         (self.reported, self.checked) = (Some(logged.stamp()), None);
     }
 
-    pub(crate) fn problem(&self, now: Instant) -> Option<&'static str> {
+    pub(crate) fn problem(&self, now: Instant) -> Option<Advice> {
         self.differs_since.filter(|since| *since + DIFFERENCE_MAX <= now).map(|_| {
-            "this node's ACL file is not the one that the users came from; give all nodes the same file, or send \
-             ACL LOAD to this node"
+            Advice::by_hand(
+                "this node's ACL file is not the one that the users came from",
+                "give all nodes the same file, or send ACL LOAD to this node",
+            )
         })
     }
 }

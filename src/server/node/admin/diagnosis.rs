@@ -23,29 +23,49 @@ use base::{
     probe::{Mutant, planted},
     time::{Millis, Now},
 };
+use cluster::{Advice, Remedy, Who};
+
+/// What the status of a node says about that node.
+#[derive(Debug)]
+pub struct OwnStatus {
+    /// Whether `/readyz` answers with 200.
+    pub is_ready: bool,
+    /// The name and the advice of each problem.
+    pub problems: Vec<(&'static str, Advice)>,
+}
+
+#[must_use]
+pub fn own_status(node: &Node, now: Now) -> OwnStatus {
+    let problems = problems(node, now);
+    OwnStatus {
+        is_ready: unready(node, &problems).is_none(),
+        problems: problems.into_iter().map(|it| (it.kind.name(), it.advice)).collect(),
+    }
+}
 
 /// Returns the current problems of this node.
 pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     if planted(Mutant::HidesProblems) {
         return Vec::new();
     }
-    let fenced = node.fence_reason().map(|text| (Kind::Displaced, text.to_owned()));
-    let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
+    let fenced = node.cluster.fence_reason().map(|advice| (Kind::Displaced, advice.clone()));
+    let stuck = fenced.or_else(|| obstacle_problem(node));
     // A node that is too small has no links, and the advice for what follows from that would mislead.
     let is_apart = node.capacity.budget.members.is_too_small();
     let stuck = divergence(node).or_else(|| stuck.filter(|_| !is_apart));
     let clock = node.replica.wall_clock.is_wrong().then(|| {
-        let until = "until it is set right, this node avoids leading";
         let weaker = for_weaker_keys(node, " and refuses writes to the weaker databases");
-        (Kind::ClockWrong, format!("{}; {until}{weaker}", node.replica.wall_clock.error()))
+        let advice = Advice::new(node.replica.wall_clock.error().to_string())
+            .note("; until it is set right, this node avoids leading");
+        (Kind::ClockWrong, advice.note(weaker).advise(Remedy::by_hand("set the clock")))
     });
     let disaster = node.monitoring.stats.has_lossy_start.then(|| {
         let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
-        (Kind::DisasterStart, text.to_owned())
+        (Kind::DisasterStart, Advice::by_hand(text, "check the data"))
     });
-    let behind = catch_up_problem(node).filter(|_| !is_apart).map(|text| (Kind::CatchingUp, text));
+    let behind = catch_up_problem(node).filter(|_| !is_apart).map(|it| (Kind::CatchingUp, it));
     let leader =
-        leader_problem(node, now).filter(|_| stuck.is_none()).map(|text| (Kind::NoLeader, text));
+        leader_problem(node, now).filter(|_| stuck.is_none()).map(|it| (Kind::NoLeader, it));
     let all = [
         stuck.or_else(|| member_problem(node)),
         leader,
@@ -57,10 +77,14 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
         digest_problem(node),
         peer_divergence(node),
         damage_problem(node, now),
-        node.clients.accounts.file_problem.clone().map(|text| (Kind::FileRefused, text)),
+        node.clients
+            .accounts
+            .file_problem
+            .clone()
+            .map(|text| (Kind::FileRefused, Advice::new(text))),
     ];
     let all = all.into_iter().flatten().chain(shard_problems(node, now));
-    all.chain(shortages(node, now)).map(|(kind, text)| Problem { kind, text }).collect()
+    all.chain(shortages(node, now)).map(|(kind, advice)| Problem { kind, advice }).collect()
 }
 
 /// Returns why clients should use another node, or `None` if this node is ready.
@@ -82,7 +106,7 @@ pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
         kind => kind.is_critical() && kind != Kind::MemoryFull,
     };
     let problem = problems.iter().find(keeps_away);
-    problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
+    problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.advice))
 }
 
 /// Returns the problems to log: resource shortages, a missing or busy leader, diverged logs and problems of shards. The
@@ -90,22 +114,24 @@ pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
 pub(crate) fn problems_to_log(
     node: &Node,
     now: Now,
-) -> impl Iterator<Item = (Kind, String)> + use<> {
+) -> impl Iterator<Item = (Kind, Advice)> + use<> {
     let leader = leader_problem(node, now).filter(|_| node.strong.log().import().is_done());
     shortages(node, now)
-        .chain(leader.map(|text| (Kind::NoLeader, text)))
+        .chain(leader.map(|it| (Kind::NoLeader, it)))
         .chain(busy_problem(node, now))
         .chain(divergence(node))
         .chain(peer_divergence(node))
         .chain(shard_problems(node, now))
 }
 
-fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + use<> {
+fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, Advice)> + use<> {
     let ([disk_full, disk_low], [full, low]) = (disk_problems(node), memory_problems(node, now));
     let archive = archive_problem(node);
     [disk_full, disk_low, archive, full, low, setting_problem(node), refusal_problem(node, now)]
         .into_iter()
-        .chain(node.standby_problems(now))
+        .chain(
+            node.standby_problems(now).map(|it| it.map(|(kind, text)| (kind, Advice::new(text)))),
+        )
         .chain([acl_file_problem(node, now)])
         .chain(stall_problems(node))
         .chain([member_memory::own_problem(node), member_memory::peer_problem(node)])
@@ -123,7 +149,7 @@ pub(super) fn for_weaker_keys(node: &Node, text: &'static str) -> &'static str {
 }
 
 /// Describes the problem if a standby or a Redis replica follows the cluster, and so lacks the weaker databases.
-fn uncopied_problem(node: &Node) -> Option<(Kind, String)> {
+fn uncopied_problem(node: &Node) -> Option<(Kind, Advice)> {
     if !node.has_keys_of_weaker_levels() {
         return None;
     }
@@ -136,30 +162,30 @@ fn uncopied_problem(node: &Node) -> Option<(Kind, String)> {
     } else {
         return None;
     };
-    let text = format!(
-        "{who} the keys of the weaker databases, quorum and eventual; save them with quorate backup, or move them \
-         to a strong database; see docs/develop/weaker-databases.md#copies"
+    let advice = Advice::by_hand(
+        format!("{who} the keys of the weaker databases, quorum and eventual"),
+        "save them with quorate backup, or move them to a strong database",
     );
-    Some((Kind::KeysNotCopied, text))
+    Some((Kind::KeysNotCopied, advice.note("; see docs/develop/weaker-databases.md#copies")))
 }
 
-fn zone_problem(node: &Node) -> Option<(Kind, String)> {
+fn zone_problem(node: &Node) -> Option<(Kind, Advice)> {
     let configuration = node.members.configuration();
     let (zone, count) = node.directory.placements.vital_zone(configuration)?;
     let text = format!(
-        "{count} of {} voters are in the zone {zone}, so no majority is left without it; spread them over three zones",
+        "{count} of {} voters are in the zone {zone}, so no majority is left without it",
         configuration.voters().count()
     );
-    Some((Kind::ZoneHasMajority, text))
+    Some((Kind::ZoneHasMajority, Advice::by_hand(text, "spread them over three zones")))
 }
 
-fn eviction_problem(node: &Node) -> Option<(Kind, String)> {
-    let text = capacity::eviction::futility(node.databases(), node.settings())?;
+fn eviction_problem(node: &Node) -> Option<(Kind, Advice)> {
+    let advice = capacity::eviction::futility(node.databases(), node.settings())?;
     // A node that is still fetching its keys may get some that it can evict.
-    node.votes().then_some((Kind::EvictsNothing, text))
+    node.votes().then_some((Kind::EvictsNothing, advice))
 }
 
-fn shared_settings_problem(node: &Node) -> Option<(Kind, String)> {
+fn shared_settings_problem(node: &Node) -> Option<(Kind, Advice)> {
     let own = SharedSettings::of(node.settings(), node.directory.followers_are_replicas);
     let live = || node.peers.iter().filter(|peer| peer.links.is_live());
     let others = || live().filter_map(|peer| Some((peer.id, peer.settings?)));
@@ -171,60 +197,63 @@ fn shared_settings_problem(node: &Node) -> Option<(Kind, String)> {
     Some((Kind::SettingsDiffer, shared_settings::problem(named.collect())?))
 }
 
-fn lease_problem(node: &Node) -> Option<(Kind, String)> {
+fn lease_problem(node: &Node) -> Option<(Kind, Advice)> {
     /// A new leader or a restart of a member interrupts the lease for far less than this.
     const TOLERATED: Millis = Millis(5000);
-    let text = "this node can't keep its lease, so its reads ask the leader; give all nodes a follower-lease of at \
-                least five times the round trip plus the time of a disk sync, and look for slow reads with \
-                SLOWLOG GET";
+    let text = "this node can't keep its lease, so its reads ask the leader";
+    let steps = "give all nodes a follower-lease of at least five times the round trip plus the time of a disk sync, \
+                 and look for slow reads with SLOWLOG GET";
     let has_lapsed =
         node.raft().follower_lease_unsteady_for() >= TOLERATED && node.strong.log().is_serving();
-    has_lapsed.then(|| (Kind::LeaseLapses, text.to_owned()))
+    has_lapsed.then(|| (Kind::LeaseLapses, Advice::by_hand(text, steps)))
 }
 
-fn damage_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
+fn damage_problem(node: &Node, now: Now) -> Option<(Kind, Advice)> {
     Some((Kind::DataDamaged, node.damage.problem(now.mono, node.cluster.is_waiting())?))
 }
 
-fn divergence(node: &Node) -> Option<(Kind, String)> {
+fn divergence(node: &Node) -> Option<(Kind, Advice)> {
     node.raft().has_diverged().then(|| (Kind::Stuck, describe_divergence("this node")))
 }
 
-fn peer_divergence(node: &Node) -> Option<(Kind, String)> {
+fn peer_divergence(node: &Node) -> Option<(Kind, Advice)> {
     let names = names_of(node, |peer| peer.health.has_diverged());
     (!names.is_empty()).then(|| (Kind::MemberDiverged, describe_divergence(&names)))
 }
 
 /// `holders` are the members with the writes that the leader has lost.
-fn describe_divergence(holders: &str) -> String {
-    format!(
+fn describe_divergence(holders: &str) -> Advice {
+    let steps = "Stop all members, choose the directory to continue from, move the others aside and keep them, then \
+                 start all members, the chosen one with --cold-start";
+    Advice::new(format!(
         "the logs have diverged: a leader lacks writes that are committed at {holders}, as after a member has voted \
-         with an older copy of its directory. Both sides may have acknowledged writes. Stop all members, choose the \
-         directory to continue from, move the others aside and keep them, then start all members, the chosen one with \
-         --cold-start; see docs/operate/failures.md#diverged-logs"
-    )
+         with an older copy of its directory. Both sides may have acknowledged writes"
+    ))
+    .then(". ", Remedy::by_hand(steps))
+    .note("; see docs/operate/failures.md#diverged-logs")
 }
 
-fn acl_file_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
+fn acl_file_problem(node: &Node, now: Now) -> Option<(Kind, Advice)> {
     let accounts = &node.clients.accounts;
-    let text = accounts.acl_files.problem(now.mono).filter(|_| accounts.catalog().is_none())?;
-    Some((Kind::AclFileDiffers, text.to_owned()))
+    let advice = accounts.acl_files.problem(now.mono).filter(|_| accounts.catalog().is_none())?;
+    Some((Kind::AclFileDiffers, advice))
 }
 
 /// An archive is filed under the identity of its cluster. Without one, nothing is uploaded to S3, and a restore ignores
 /// the copies in a directory.
-fn archive_problem(node: &Node) -> Option<(Kind, String)> {
+fn archive_problem(node: &Node) -> Option<(Kind, Advice)> {
     let archive = node.monitoring.stats.load.measured?.archive?;
     if node.cluster.identity().is_some() || !node.votes() || !node.strong.log().import().is_done() {
         return archive.problem();
     }
     let text = "there is no usable archive, because this cluster has no identity until all its members have been \
-                connected; start and upgrade the missing ones, or remove each that is lost for good: quorate members \
-                remove ID --dead";
-    Some((Kind::ArchiveBehind, text.to_owned()))
+                connected";
+    let advice = Advice::by_hand(text, "start and upgrade the missing ones")
+        .then(", or remove each that is lost for good: ", Remedy::RemoveDead(unreached(node)));
+    Some((Kind::ArchiveBehind, advice))
 }
 
-fn foreign_archive_problem(node: &Node) -> Option<(Kind, String)> {
+fn foreign_archive_problem(node: &Node) -> Option<(Kind, Advice)> {
     let archived = node.monitoring.stats.load.measured?.archived_cluster?;
     // A node that is catching up may not have the record or the shard state yet.
     let own =
@@ -234,35 +263,45 @@ fn foreign_archive_problem(node: &Node) -> Option<(Kind, String)> {
 
 /// Returns the problems for a stalled disk at this node and at its peers. A write that waits for space on a full
 /// disk is reported as a different problem.
-fn stall_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
+fn stall_problems(node: &Node) -> [Option<(Kind, Advice)>; 2] {
     let is_stalled = node.capacity.stalls.is_stalled() && !node.capacity.disk.is_stalled();
     let own = is_stalled.then(|| {
         let text = format!(
-            "a write to the disk has taken more than {} s, so this node does not store writes in time; check \
-             the disk, and stop no other node meanwhile",
+            "a write to the disk has taken more than {} s, so this node does not store writes in time",
             STALL.0 / 1000
         );
-        (Kind::DiskStalled, text)
+        (Kind::DiskStalled, Advice::by_hand(text, "check the disk, and stop no other node meanwhile"))
     });
     let names = names_of(node, |peer| peer.health.is_stalled());
     let others = (!names.is_empty()).then(|| {
-        let advice = "check the disk there, and stop no other node meanwhile";
-        (Kind::MemberStalled, format!("the disk of {names} has stalled; {advice}"))
+        let steps = "check the disk there, and stop no other node meanwhile";
+        (Kind::MemberStalled, Advice::by_hand(format!("the disk of {names} has stalled"), steps))
     });
     [own, others]
 }
 
 /// Returns the names of the selected peers, separated by commas.
 fn names_of(node: &Node, is_selected: impl Fn(&Peer) -> bool) -> String {
-    let selected = node.peers.iter().filter(|peer| is_selected(peer));
-    selected.map(|peer| node.members.name(peer.id)).collect::<Vec<_>>().join(", ")
+    select(node, is_selected).to_string()
 }
 
-fn setting_problem(node: &Node) -> Option<(Kind, String)> {
+fn select(node: &Node, is_selected: impl Fn(&Peer) -> bool) -> Who {
+    Who::of(&node.members, node.peers.iter().filter(|peer| is_selected(peer)).map(|peer| peer.id))
+}
+
+fn unreached(node: &Node) -> Who {
+    select(node, |peer| !peer.links.is_live())
+}
+
+fn setting_problem(node: &Node) -> Option<(Kind, Advice)> {
     if node.numbering.is_stored() {
         let text = "--strong-databases all has no effect at this node, because the cluster was switched to \
-                    default; remove the flag, or run quorate strong-databases all";
-        return node.numbering.overrides_flag().then(|| (Kind::DatabasesDiffer, text.to_owned()));
+                    default";
+        let steps = "remove the flag, or run quorate strong-databases all";
+        return node
+            .numbering
+            .overrides_flag()
+            .then(|| (Kind::DatabasesDiffer, Advice::by_hand(text, steps)));
     }
     let own = node.strong.log().all_are_strong;
     let others = names_of(node, |peer| {
@@ -271,95 +310,140 @@ fn setting_problem(node: &Node) -> Option<(Kind, String)> {
     let (with, without) = if own { ("this node", &*others) } else { (&*others, "this node") };
     let text = format!(
         "--strong-databases all is set at {with} and not at {without}, so the numbers 1 and 2 name different \
-         databases there; restart nodes until all have the same setting, or run quorate strong-databases"
+         databases there"
     );
-    (!others.is_empty()).then_some((Kind::DatabasesDiffer, text))
+    let steps = "restart nodes until all have the same setting, or run quorate strong-databases";
+    (!others.is_empty()).then(|| (Kind::DatabasesDiffer, Advice::by_hand(text, steps)))
 }
 
-fn refusal_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
+fn refusal_problem(node: &Node, now: Now) -> Option<(Kind, Advice)> {
     let text = "in the last 10 minutes clients were refused in database 1 or 2, which are not strong and lack most \
-                commands; let them use 0 or 3 to 15, or run quorate strong-databases all";
-    node.numbering.has_recent_refusal(now.mono).then(|| (Kind::DatabaseRefusals, text.to_owned()))
+                commands";
+    let steps = "let them use 0 or 3 to 15, or run quorate strong-databases all";
+    node.numbering
+        .has_recent_refusal(now.mono)
+        .then(|| (Kind::DatabaseRefusals, Advice::by_hand(text, steps)))
 }
 
-fn digest_problem(node: &Node) -> Option<(Kind, String)> {
+fn digest_problem(node: &Node) -> Option<(Kind, Advice)> {
     let (differed, checked) =
         (node.strong.log().digests.differed, node.strong.log().digests.checked);
-    let text = || {
-        format!(
-            "keys of this node differ from the leader's, in {differed} of {checked} comparisons since its \
-             start; keep a copy of each directory, and replace that of the node which differs from the others"
-        )
-    };
-    (differed > 0).then(|| (Kind::KeysDiffer, text()))
+    (differed > 0).then(|| {
+        let text = format!(
+            "keys of this node differ from the leader's, in {differed} of {checked} comparisons since its start"
+        );
+        let steps = "keep a copy of each directory, and replace that of the node which differs from the others";
+        (Kind::KeysDiffer, Advice::by_hand(text, steps))
+    })
 }
 
-fn member_problem(node: &Node) -> Option<(Kind, String)> {
-    let down = names_of(node, |peer| !peer.links.is_live());
+fn obstacle_problem(node: &Node) -> Option<(Kind, Advice)> {
+    let advice = node.cluster.obstacle()?;
+    let waits = advice.remedies().is_empty();
+    Some((Kind::Stuck, if waits { advise_to_start(node, advice) } else { advice }))
+}
+
+/// Completes the advice of a node that can't serve without other members.
+fn advise_to_start(node: &Node, advice: Advice) -> Advice {
+    let down = unreached(node);
+    if down.is_empty() {
+        return advice.advise(Remedy::Wait);
+    }
+    let stopped = stopped(node);
+    if stopped.is_empty() {
+        return advice.advise(Remedy::by_hand(format!("give {down} more memory")));
+    }
+    offer_rescue(node, advice.advise(Remedy::Start(stopped)).or(Remedy::CheckNetwork))
+}
+
+/// Returns the members out of reach, except those that keep away because they are too small.
+fn stopped(node: &Node) -> Who {
     let members = &node.capacity.budget.members;
-    let stopped = names_of(node, |peer| {
-        !peer.links.is_live() && members.limit_if_too_small(peer.id).is_none()
-    });
+    select(node, |peer| !peer.links.is_live() && members.limit_if_too_small(peer.id).is_none())
+}
+
+/// Adds the rescue to an advice, if members are down and this node would accept the command.
+fn offer_rescue(node: &Node, advice: Advice) -> Advice {
+    let (dead, (reached, _, needed)) =
+        (unreached(node).ids, node.peers.tally(node.cluster.votes()));
+    let is_needed =
+        reached < needed || node.strong.replicator.elections.are_stuck(node.strong.log());
+    if dead.is_empty()
+        || !is_needed
+        || !node.cluster.is_bootstrapped()
+        || planted(Mutant::HidesRescue)
+    {
+        return advice;
+    }
+    advice.then(
+        ". If what is down is gone for good, give up the writes that only it has: ",
+        Remedy::Rescue { dead },
+    )
+}
+
+fn member_problem(node: &Node) -> Option<(Kind, Advice)> {
+    let members = &node.capacity.budget.members;
+    let has_quorum = node.peers.have_quorum() || planted(Mutant::HidesMissingMajority);
     if node.capacity.disk.is_cut_off || members.is_too_small() {
         None
-    } else if node.peers.service == Service::Relayed && down.is_empty() {
-        let text = "this node is joining the cluster, and passes requests to the others; wait";
-        Some((Kind::NoMajority, text.to_owned()))
-    } else if !node.cluster.votes() || !node.peers.have_quorum() {
+    } else if node.peers.service == Service::Relayed && unreached(node).is_empty() {
+        let text = "this node is joining the cluster, and passes requests to the others";
+        Some((Kind::NoMajority, Advice::new(text).advise(Remedy::Wait)))
+    } else if !node.cluster.votes() || !has_quorum {
         let why = Refusal::of(&node.cluster, "this node does not vote");
-        let advice = if down.is_empty() {
-            "wait".to_owned()
-        } else if stopped.is_empty() {
-            format!("give {down} more memory")
-        } else {
-            format!("start {stopped}, or check the network")
-        };
         let weaker = for_weaker_keys(node, ", except in the eventual database");
-        Some((Kind::NoMajority, format!("{why}; requests are refused here{weaker}; {advice}")))
+        let advice = Advice::new(format!("{why}; requests are refused here{weaker}"));
+        Some((Kind::NoMajority, advise_to_start(node, advice)))
     } else {
-        let mut text = format!("can't reach {stopped}; start what is down, or check the network");
-        for peer in node.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
-            text += &format!(
-                "; {} ran an earlier release when last heard: upgrade it",
-                node.members.name(peer.id)
-            );
-        }
-        text.extend(outage_warning(node).map(|warning| format!("; {warning}")));
-        (!stopped.is_empty()).then_some((Kind::MemberDown, text))
+        let down = stopped(node);
+        (!down.is_empty()).then(|| (Kind::MemberDown, describe_down(node, down)))
     }
 }
 
-/// Returns a warning if voters are down, and the others are only just a majority.
-fn outage_warning(node: &Node) -> Option<&'static str> {
+/// Describes members that are down, while a majority is left.
+fn describe_down(node: &Node, down: Who) -> Advice {
+    let mut advice = Advice::new(format!("can't reach {down}"))
+        .advise(Remedy::Start(down.called("what is down")))
+        .or(Remedy::CheckNetwork);
+    for peer in node.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
+        let name = node.members.name(peer.id);
+        let finding = format!("; {name} ran an earlier release when last heard: ");
+        advice = advice.then(&finding, Remedy::by_hand("upgrade it"));
+    }
     let (reached, _, needed) = node.peers.tally(node.cluster.votes());
     let voters = node.peers.quorums.voters();
     let misses_voter =
         node.peers.iter().any(|peer| voters.contains(peer.id) && !peer.links.is_live());
-    (misses_voter && reached == needed).then_some(
-        "if one more node stops or restarts, there is an outage. Remove members that are gone for good: \
-         quorate members remove ID --dead",
-    )
+    if misses_voter && reached == needed {
+        advice = advice.note("; if one more node stops or restarts, there is an outage");
+    }
+    advice.then(". Remove members that are gone for good: ", Remedy::RemoveDead(down))
 }
 
-fn disk_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
+fn disk_problems(node: &Node) -> [Option<(Kind, Advice)>; 2] {
     let disk = &node.capacity.disk;
     let is_full = disk.is_full(node.databases());
     let is_low = disk.is_low(node.databases()) || node.checkpoint.has_no_room;
     let low = disk.space.bytes.filter(|_| is_low).map(|(free, total)| {
         let [free, total, needed] = [free, total, checkpoint_estimate(node.databases())].map(size);
         let left = format!("{free} of {total} are left, and a checkpoint needs {needed}");
-        (Kind::DiskLow, format!("the disk is filling up: {left}; free some space"))
+        (
+            Kind::DiskLow,
+            Advice::new(format!("the disk is filling up: {left}")).advise(Remedy::FreeDisk),
+        )
     });
     let full = is_full.then(|| {
         let is_apart = disk.is_cut_off && node.members.len() > 1;
         let apart = if is_apart { " and has disconnected from its peers" } else { "" };
-        let advice = "free some space or delete keys, and it goes on by itself";
-        (Kind::DiskFull, format!("the disk is full, so this node refuses writes{apart}; {advice}"))
+        let advice = Advice::new(format!("the disk is full, so this node refuses writes{apart}"))
+            .advise(Remedy::FreeDisk)
+            .then(" or ", Remedy::by_hand("delete keys"));
+        (Kind::DiskFull, advice.note(", and it goes on by itself"))
     });
     [full, low]
 }
 
-fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
+fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, Advice)>; 2] {
     let (databases, settings) = (node.databases(), &node.setup.settings);
     let (counted, limit) = (capacity::counted(databases), settings.data_limit());
     let name = member_memory::name_of_data_limit(node);
@@ -371,28 +455,26 @@ fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
     }
     let full = node.capacity.is_out_of_memory(databases, &of_strong(databases, settings)).then(|| {
         if counted > databases.resident_bytes().0 {
-            let text = "tombstones fill max-memory, so writes are refused; they wait for members that are \
-                        down: start these, or raise the limit";
-            return (Kind::MemoryFull, text.to_owned());
+            let text = "tombstones fill max-memory, so writes are refused; they wait for members that are down";
+            let advice = Advice::new(text).then(": ", Remedy::Start(unreached(node).called("these")));
+            return (Kind::MemoryFull, advice.or(Remedy::by_hand("raise the limit")));
         }
-        let text = format!(
-            "the data exceed {name}, so writes are refused; delete keys, raise the limit, or change \
-             max-memory-policy ({}) or max-memory-databases ({})",
+        let steps = format!(
+            "delete keys, raise the limit, or change max-memory-policy ({}) or max-memory-databases ({})",
             settings.policy, settings.caches
         );
-        (Kind::MemoryFull, text)
+        let text = format!("the data exceed {name}, so writes are refused");
+        (Kind::MemoryFull, Advice::by_hand(text, steps))
     });
     let measured = node.monitoring.stats.load.measured.unwrap_or_default();
     let low = match measured.resident_bytes.zip(measured.allowed_bytes) {
-        Some((resident, allowed)) if resident > allowed - allowed / 16 => Some(format!(
-            "the process uses {} of the {} that it may; add memory, or lower max-memory",
-            size(resident),
-            size(allowed)
+        Some((resident, allowed)) if resident > allowed - allowed / 16 => Some(Advice::by_hand(
+            format!("the process uses {} of the {} that it may", size(resident), size(allowed)),
+            "add memory, or lower max-memory",
         )),
-        _ if is_near(counted, limit) && settings.policy.order.is_none() => Some(format!(
-            "the data take {}, and {name} is {}; delete keys, or raise the limit",
-            size(counted),
-            size(limit)
+        _ if is_near(counted, limit) && settings.policy.order.is_none() => Some(Advice::by_hand(
+            format!("the data take {}, and {name} is {}", size(counted), size(limit)),
+            "delete keys, or raise the limit",
         )),
         _ => None,
     };
@@ -400,11 +482,11 @@ fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
         return [None, None];
     }
     let waits = node.capacity.waits.problem(now.mono);
-    [full, waits.or(low).map(|text| (Kind::MemoryLow, text))]
+    [full, waits.or(low).map(|advice| (Kind::MemoryLow, advice))]
 }
 
 /// Describes data that have reached what other programs leave for them, or will soon.
-fn neighbour_problem(node: &Node, counted: u64, growth_max: u64) -> (Kind, String) {
+fn neighbour_problem(node: &Node, counted: u64, growth_max: u64) -> (Kind, Advice) {
     let budget = &node.capacity.budget;
     let cause = match budget.neighbours.tightest_peer() {
         Some(peer) => {
@@ -423,23 +505,31 @@ fn neighbour_problem(node: &Node, counted: u64, growth_max: u64) -> (Kind, Strin
     };
     let text = format!(
         "other programs use {cause}, which leaves {} for the data; the data take {}, so writes {effect}, and no key \
-         is evicted; stop those programs, add memory or delete keys, or give a cache a lower max-memory",
+         is evicted",
         size(growth_max),
         size(counted)
     );
-    (kind, text)
+    let steps =
+        "stop those programs, add memory or delete keys, or give a cache a lower max-memory";
+    (kind, Advice::by_hand(text, steps))
 }
 
-fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
+fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, Advice)>; 2] {
     let ends = node.monitoring.stats.load.measured.unwrap_or_default().certificate_ends;
     let when = |end_s: Option<u64>| expiry_warning(end_s?, now.wall_ms / 1000);
     let own = when(ends.own_s).map(|when| {
-        let advice = "replace the files of tls-cert and tls-key";
-        (Kind::CertificateExpires, format!("the certificate of this node {when}; {advice}"))
+        let steps = "replace the files of tls-cert and tls-key";
+        (
+            Kind::CertificateExpires,
+            Advice::by_hand(format!("the certificate of this node {when}"), steps),
+        )
     });
     let authority = when(ends.authority_s).map(|when| {
-        let advice = "renew it, also at the clients, or remove it if it is not used";
-        (Kind::AuthorityExpires, format!("an authority in the file of tls-ca {when}; {advice}"))
+        let steps = "renew it, also at the clients, or remove it if it is not used";
+        (
+            Kind::AuthorityExpires,
+            Advice::by_hand(format!("an authority in the file of tls-ca {when}"), steps),
+        )
     });
     [own, authority]
 }
@@ -447,7 +537,7 @@ fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
 /// Describes the problem if this node has no usable leader. Requests wait for an election, so an election that ends
 /// before their deadline is not a problem. A node that has never had a leader is not ready from its start. A
 /// missing majority is reported as a different problem.
-fn leader_problem(node: &Node, now: Now) -> Option<String> {
+fn leader_problem(node: &Node, now: Now) -> Option<Advice> {
     let (leader, is_founded) = (node.raft().leader(), node.strong.log().import().is_done());
     let cannot_commit =
         leader.and_then(|id| node.peers.get(id)).is_some_and(|peer| peer.health.cannot_commit());
@@ -457,35 +547,37 @@ fn leader_problem(node: &Node, now: Now) -> Option<String> {
     if !is_late || !node.cluster.votes() || !node.peers.have_quorum() {
         return None;
     }
-    let down = names_of(node, |peer| !peer.links.is_live());
+    let weaker = for_weaker_keys(node, ", except in the weaker databases");
+    let because = |why: &str| Advice::new(format!("requests are refused here{weaker}: {why}"));
+    let down = unreached(node);
     let needs_all = node.raft().promise().data_loss.awaits_election() && !down.is_empty();
-    let why = match leader {
-        None if needs_all => format!(
-            "the first election after their recovery needs all members; start {down}, or go on without \
-             what is lost for good: quorate members rescue --dead ID"
-        ),
-        None => "this node hears no leader; check the network between the members".to_owned(),
-        Some(_) if !is_founded => {
-            "the leader begins the log, with the keys of an earlier release if there are any; wait"
-                .to_owned()
+    Some(match leader {
+        None if needs_all => {
+            let advice = because("the first election after their recovery needs all members");
+            offer_rescue(node, advice.advise(Remedy::Start(down)))
         }
+        None => {
+            let advice = because("this node hears no leader").advise(Remedy::CheckNetwork);
+            offer_rescue(node, advice.note(" between the members"))
+        }
+        Some(_) if !is_founded => because(
+            "the leader begins the log, with the keys of an earlier release if there are any",
+        )
+        .advise(Remedy::Wait),
         Some(id) if id == node.members.me() || cannot_commit => {
             let name = if cannot_commit { node.members.name(id) } else { "this node" };
-            format!(
-                "{name} is elected, but no majority stores its entries; check disks and network"
-            )
+            because(&format!("{name} is elected, but no majority stores its entries"))
+                .advise(Remedy::by_hand("check disks and network"))
         }
-        Some(id) => format!("this node can't reach the leader {id}; check the network"),
-    };
-    Some(format!(
-        "requests are refused here{}: {why}",
-        for_weaker_keys(node, ", except in the weaker databases")
-    ))
+        Some(id) => {
+            because(&format!("this node can't reach the leader {id}")).advise(Remedy::CheckNetwork)
+        }
+    })
 }
 
 /// Describes the problem if the leader has been in one turn for long. This node stays ready, so that an operator can
 /// reach it.
-fn busy_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
+fn busy_problem(node: &Node, now: Now) -> Option<(Kind, Advice)> {
     const SECONDS_MIN: u64 = 3;
     let leader = node.raft().leader()?;
     let turn = node.peers.get(leader)?.busy(now.mono)?;
@@ -499,12 +591,15 @@ fn busy_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
     if let Some(client) = client_of_busy(node, &turn.frame) {
         text += &format!(" from {client}");
     }
-    let advice = match turn.frame.task {
-        Some(task) if task.script.is_some() => "send SCRIPT KILL to this node, or force a failover",
-        Some(_) => "wait, or force a failover",
-        None => "wait, or kill its process",
+    let (first, second) = match turn.frame.task {
+        Some(task) if task.script.is_some() => {
+            (Remedy::by_hand("send SCRIPT KILL to this node"), "force a failover")
+        }
+        Some(_) => (Remedy::Wait, "force a failover"),
+        None => (Remedy::Wait, "kill its process"),
     };
-    Some((Kind::LeaderBusy, format!("{text}, and requests wait for it; {advice}")))
+    let advice = Advice::new(text).note(", and requests wait for it").advise(first);
+    Some((Kind::LeaderBusy, advice.or(Remedy::by_hand(second))))
 }
 
 /// Describes the client whose request a busy leader runs. Only the client's own node knows its address.
@@ -518,22 +613,23 @@ fn client_of_busy(node: &Node, frame: &Busy) -> Option<String> {
 }
 
 /// Describes the refusal of a snapshot, and what to do.
-pub(crate) fn describe_refused_snapshot(overflow: Overflow) -> String {
-    format!(
+pub(crate) fn describe_refused_snapshot(overflow: Overflow) -> Advice {
+    let text = format!(
         "the leader's snapshot does not fit in memory: {overflow}. This node has kept its files, and tries again \
-         every {} s; give it as much memory as the other members have (max-process-memory, or its container), or \
-         delete keys",
+         every {} s",
         SNAPSHOT_PAUSE.0 / 1000
-    )
+    );
+    let steps = "give it as much memory as the other members have (max-process-memory, or its container), or \
+                 delete keys";
+    Advice::by_hand(text, steps)
 }
 
 /// Describes the problem if this node is still catching up. A missing majority is reported as a different problem.
-fn catch_up_problem(node: &Node) -> Option<String> {
+fn catch_up_problem(node: &Node) -> Option<Advice> {
     if !node.clients.accounts.admission.serves() {
-        return Some(
-            "this node fetches the users from the other members, and serves no client before; wait"
-                .to_owned(),
-        );
+        let text =
+            "this node fetches the users from the other members, and serves no client before";
+        return Some(Advice::new(text).advise(Remedy::Wait));
     }
     if let Some(overflow) = node.capacity.loads.refused_snapshot() {
         return Some(describe_refused_snapshot(overflow));
@@ -541,9 +637,10 @@ fn catch_up_problem(node: &Node) -> Option<String> {
     (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum())
         .then(|| {
             let weaker = for_weaker_keys(node, ", as may reads of the eventual database");
-            format!(
+            Advice::new(format!(
                 "this node fetches what was written while it was away; KEYS, SCAN and DBSIZE \
-                 may miss keys here{weaker}; wait"
-            )
+                 may miss keys here{weaker}"
+            ))
+            .advise(Remedy::Wait)
         })
 }

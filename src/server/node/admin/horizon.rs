@@ -1,10 +1,12 @@
 //! Finds out whether database 1 waits for the only members that have the tombstone horizon.
 
+use cluster::{Advice, Remedy, Who};
+
 use crate::{Node, monitoring::problems::Kind};
 
 /// Describes the problem if this node has paused database 1 until a member that is down returns or is removed. A
 /// missing majority is reported as a different problem.
-pub(super) fn blocked_problem(node: &Node) -> Option<(Kind, String)> {
+pub(super) fn blocked_problem(node: &Node) -> Option<(Kind, Advice)> {
     if !node.replica.is_catch_up_blocked() || !node.peers.have_quorum() {
         return None;
     }
@@ -14,12 +16,16 @@ pub(super) fn blocked_problem(node: &Node) -> Option<(Kind, String)> {
     if away.is_empty() || !away.iter().all(|peer| reach.is_down(peer.id)) {
         return None;
     }
-    let names = Vec::from_iter(away.iter().map(|peer| node.members.name(peer.id))).join(", ");
+    let away = Who::of(&node.members, away.iter().map(|peer| peer.id));
     let who = if node.replica.horizon().is_behind() { "this node" } else { "another member" };
-    let text = format!(
+    let advice = Advice::new(format!(
         "database 1 refuses requests here: {who} has missed a removal of tombstones, and can catch up only \
-         from a member that is down; start {names}. Remove members that are gone for good, though deleted keys \
-         of databases 1 and 2 may then be back: quorate members remove ID --dead"
+         from a member that is down"
+    ))
+    .advise(Remedy::Start(away.clone()))
+    .then(
+        ". Remove members that are gone for good, though deleted keys of databases 1 and 2 may then be back: ",
+        Remedy::RemoveDead(away),
     );
-    Some((Kind::CatchUpBlocked, text))
+    Some((Kind::CatchUpBlocked, advice))
 }

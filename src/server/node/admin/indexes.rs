@@ -1,32 +1,34 @@
 //! The search indexes that are being built or have failed at this node, as problems of its status.
 
+use cluster::{Advice, Remedy};
+
 use crate::{Node, monitoring::problems::Kind};
 use data::store::strong::LocalIndex;
 
 /// A problem names this many indexes, and this many characters of each name.
 const NAMES_MAX: usize = 3;
 const NAME_LEN_MAX: usize = 64;
+const DROP: &str = "send FT.DROPINDEX";
 
-pub(super) fn building_problem(node: &Node) -> Option<(Kind, String)> {
+pub(super) fn building_problem(node: &Node) -> Option<(Kind, Advice)> {
     let tables = node.tables();
     let behind = tables.indexes.all.iter().filter(|index| index.is_behind() && !index.is_frozen());
     let names = names_of(behind.clone())?;
     let percent = behind.map(|index| (100.0 * index.progress(tables.keys.slots())) as u32).min()?;
-    let text = format!(
-        "this node is building {names} ({percent} % done), and searches wait for that; wait, or send FT.DROPINDEX"
-    );
-    Some((Kind::IndexBuilding, text))
+    let text =
+        format!("this node is building {names} ({percent} % done), and searches wait for that");
+    Some((Kind::IndexBuilding, Advice::new(text).advise(Remedy::Wait).or(Remedy::by_hand(DROP))))
 }
 
-pub(super) fn failed_problem(node: &Node) -> Option<(Kind, String)> {
+pub(super) fn failed_problem(node: &Node) -> Option<(Kind, Advice)> {
     let names = names_of(node.tables().indexes.all.iter().filter(|index| index.has_failed()))?;
     let outcome =
         if node.tables().indexes.forwards_missing { "go to the leader" } else { "fail here" };
-    let text = format!(
-        "there is no memory for {names}, so searches {outcome}; raise max-memory or max-process-memory or delete \
-         keys, and building starts again, or send FT.DROPINDEX"
+    let advice = Advice::by_hand(
+        format!("there is no memory for {names}, so searches {outcome}"),
+        "raise max-memory or max-process-memory or delete keys",
     );
-    Some((Kind::IndexFailed, text))
+    Some((Kind::IndexFailed, advice.note(", and building starts again").or(Remedy::by_hand(DROP))))
 }
 
 /// Returns `None` if there are no indexes.

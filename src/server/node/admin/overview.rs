@@ -23,7 +23,8 @@ use base::{members::MemberAddress, protocol::Protocol, time::Now};
 /// Returns the problems that this node reports to the others. If they are too many, those about itself are preferred,
 /// and among them the critical ones.
 fn reported_problems(node: &Node, now: Now) -> Vec<ReportedProblem> {
-    let reported = |Problem { kind, mut text }: Problem| {
+    let reported = |Problem { kind, advice }: Problem| {
+        let mut text = advice.to_string();
         while text.len() > TEXT_SIZE_MAX {
             text.pop();
         }

@@ -3,7 +3,7 @@
 use crate::{Node, monitoring::problems::Kind, shards::Report};
 use base::shards::{Phase, ShardId, ShardState, TargetAssignment};
 use base::time::Now;
-use strong::Rollback;
+use cluster::Advice;
 
 /// Returns an overview of the shards, or `None` if there is only one.
 pub(super) fn shard_report(node: &Node, now: Now) -> Option<Report<'_>> {
@@ -11,9 +11,9 @@ pub(super) fn shard_report(node: &Node, now: Now) -> Option<Report<'_>> {
 }
 
 /// Returns the problems of shards. A missing leader in this node's own shard is reported as a different problem.
-pub(super) fn shard_problems(node: &Node, now: Now) -> Vec<(Kind, String)> {
+pub(super) fn shard_problems(node: &Node, now: Now) -> Vec<(Kind, Advice)> {
     if node.strong.shard.is_forgotten {
-        return vec![(Kind::ShardBehind, Rollback::OF_THIS_CLUSTER.to_owned())];
+        return vec![Report::forgotten()];
     }
     shard_report(node, now).map(|report| report.problems(false)).unwrap_or_default()
 }

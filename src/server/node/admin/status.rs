@@ -167,8 +167,9 @@ fn problem_lines(node: &Node, now: Now, own: &[Problem]) -> Vec<String> {
     let critical = Vec::from_iter(critical.map(|problem| problem.kind.name())).join(", ");
     let first = (!critical.is_empty()).then(|| format!("critical   {critical}"));
     let lines = with_own(node, now, own).into_iter().map(|listed| {
-        let is_listed =
-            |it: &&Problem| it.kind.name() == listed.problem.name && it.text == listed.problem.text;
+        let is_listed = |it: &&Problem| {
+            it.kind.name() == listed.problem.name && it.advice.text() == listed.problem.text
+        };
         let label = own.iter().find(is_listed).and_then(|problem| problem.kind.label());
         format!("{:<10} {listed}", label.unwrap_or("problem"))
     });

@@ -6,6 +6,7 @@
 //! filled their share, they pause for as long, provided that small requests keep arriving.
 
 use base::time::{Instant, Millis};
+use cluster::{Advice, Remedy};
 
 /// A pause ends once no small request has been seen for this long.
 const SMALL_SEEN_FOR: Millis = Millis(50);
@@ -80,7 +81,7 @@ impl Waits {
         }
     }
 
-    pub(crate) fn problem(&self, now: Instant) -> Option<String> {
+    pub(crate) fn problem(&self, now: Instant) -> Option<Advice> {
         let (cause, Millis(ms), _) = self.long.filter(|(.., seen)| now < *seen + SHOWN_FOR)?;
         let (why, advice) = match cause {
             Cause::LargeRequest => {
@@ -91,10 +92,11 @@ impl Waits {
             }
             Cause::UnreadReplies => ("clients have left replies unread", "see CLIENT LIST"),
         };
-        Some(format!(
-            "requests wait for memory, lately for {ms} ms: {why}; raise max-process-memory, lower max-memory, or \
-             {advice}"
-        ))
+        let finding = format!("requests wait for memory, lately for {ms} ms: {why}");
+        Some(
+            Advice::by_hand(finding, "raise max-process-memory, lower max-memory")
+                .or(Remedy::by_hand(advice)),
+        )
     }
 }
 
@@ -129,7 +131,7 @@ mod tests {
         assert_eq!(waits.problem(at(1000)), None);
         waits.update(at(1101), Some(Cause::OldValues));
         waits.update(at(1102), None);
-        assert!(waits.problem(at(3100)).is_some_and(|text| text.contains("for 300 ms")));
+        assert!(waits.problem(at(3100)).is_some_and(|it| it.text().contains("for 300 ms")));
         assert_eq!(waits.problem(at(3101)), None);
     }
 }

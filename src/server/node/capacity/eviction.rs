@@ -19,6 +19,7 @@ use base::{
     slot::Slot,
     time::{Instant, Millis, Now},
 };
+use cluster::Advice;
 use data::store::strong::{KeyHeader, StrongDb};
 use data::{
     command::{eviction::Order, op::Answer, parameters::Settings},
@@ -261,7 +262,7 @@ pub(super) fn spares_a_database(
 
 /// Returns why the eviction policy can evict nothing, and what to do. A policy that may get keys to evict later counts
 /// only when the data are near their limit.
-pub(crate) fn futility(databases: Databases<'_>, settings: &Settings) -> Option<String> {
+pub(crate) fn futility(databases: Databases<'_>, settings: &Settings) -> Option<Advice> {
     let Settings { policy, caches, .. } = settings;
     if policy.order.is_none() || has_candidates(databases, settings) {
         return None;
@@ -270,19 +271,22 @@ pub(crate) fn futility(databases: Databases<'_>, settings: &Settings) -> Option<
     let is_near = limit > 0 && counted(databases) > limit / 10 * 9;
     let spares = is_near && spares_a_database(databases, settings);
     let has_keys = |db| has_evictable(databases, db, false);
-    let why = if !caches.has(Db::STRONG) && (spares || !caches.iter().any(has_keys)) {
-        "it applies to no strong database; add 0 to max-memory-databases, as --like-redis does by default, or \
-         choose noeviction"
+    let (why, steps) = if !caches.has(Db::STRONG) && (spares || !caches.iter().any(has_keys)) {
+        (
+            "it applies to no strong database",
+            "add 0 to max-memory-databases, as --like-redis does by default, or choose noeviction",
+        )
     } else if spares {
-        "the keys are in databases that max-memory-databases leaves out; add them there"
+        ("the keys are in databases that max-memory-databases leaves out", "add them there")
     } else if is_near && caches.iter().any(has_keys) {
-        "no key has an expiry; set expiries, choose allkeys-lru, or raise the limit"
+        ("no key has an expiry", "set expiries, choose allkeys-lru, or raise the limit")
     } else {
         return None;
     };
-    Some(format!(
+    let finding = format!(
         "max-memory-policy {policy} can evict nothing, so writes get OOM at the memory limit: {why}"
-    ))
+    );
+    Some(Advice::by_hand(finding, steps))
 }
 
 /// Whether a database has keys that a policy can evict. The keys of a source that the cluster follows are all kept.

@@ -233,6 +233,7 @@ impl Node {
     pub(crate) fn tick(&mut self, now: Now) {
         let timeout = self.setup.timing.silence;
         let obstacle = self.cluster.obstacle().filter(|_| !self.is_too_small());
+        let obstacle = obstacle.map(|advice| advice.to_string());
         self.monitoring.observer.reach.log_obstacle(now.mono, obstacle, timeout);
         self.maybe_join_repair(now);
         let is_stopping = self.stopping.draining.is_some();

@@ -4,6 +4,7 @@ use replies::page;
 
 use super::problems::{Kind, size};
 use base::time::Millis;
+use cluster::{Advice, Remedy};
 
 /// The history in the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -89,44 +90,48 @@ pub enum ArchiveFailure {
 }
 
 impl ArchiveState {
-    pub(crate) fn problem(self) -> Option<(Kind, String)> {
-        let why = match self.failure {
+    pub(crate) fn problem(self) -> Option<(Kind, Advice)> {
+        let see_log = "remove the cause that the log names";
+        let (why, steps) = match self.failure {
             Some(ArchiveFailure::Foreign) => {
                 let text = "nothing is archived, because the archive belongs to a cluster at other addresses, which \
-                            the log names. Unless this is a drill, restart the nodes in turn with another archive";
-                return Some((Kind::ArchiveBehind, text.to_owned()));
+                            the log names";
+                let restart = Remedy::by_hand("restart the nodes in turn with another archive");
+                return Some((
+                    Kind::ArchiveBehind,
+                    Advice::new(text).then(". Unless this is a drill, ", restart),
+                ));
             }
-            Some(ArchiveFailure::Full) => "its disk is full; free some space there",
-            Some(ArchiveFailure::Missing) => "its directory does not exist; mount or create it",
-            Some(ArchiveFailure::Other) => {
-                "it can't be written; remove the cause that the log names"
-            }
+            Some(ArchiveFailure::Full) => ("its disk is full", "free some space there"),
+            Some(ArchiveFailure::Missing) => ("its directory does not exist", "mount or create it"),
+            Some(ArchiveFailure::Other) => ("it can't be written", see_log),
             Some(ArchiveFailure::S3Damaged) => {
-                "an object in S3 is missing or damaged; the log names it"
+                ("an object in S3 is missing or damaged", "the log names it")
             }
             Some(ArchiveFailure::S3Full) => {
-                "S3 is full; raise the quota of the bucket or add space"
+                ("S3 is full", "raise the quota of the bucket or add space")
             }
-            Some(ArchiveFailure::S3Invalid) => {
-                "S3 has no such bucket or rejects the requests; check the bucket, AWS_REGION and AWS_ENDPOINT_URL"
-            }
-            Some(ArchiveFailure::S3Refused) => {
-                "S3 refuses the login or denies access; check the AWS_* variables and the bucket's policy"
-            }
+            Some(ArchiveFailure::S3Invalid) => (
+                "S3 has no such bucket or rejects the requests",
+                "check the bucket, AWS_REGION and AWS_ENDPOINT_URL",
+            ),
+            Some(ArchiveFailure::S3Refused) => (
+                "S3 refuses the login or denies access",
+                "check the AWS_* variables and the bucket's policy",
+            ),
             Some(ArchiveFailure::S3Slow) => {
-                "the upload to S3 is slow or has stopped; check S3 and the leader's log"
+                ("the upload to S3 is slow or has stopped", "check S3 and the leader's log")
             }
-            Some(ArchiveFailure::S3Unreachable) => {
-                "S3 is unreachable or failing; remove the cause that the log names"
-            }
-            Some(ArchiveFailure::Unmounted) => "its disk is not mounted; mount it",
-            None if self.lag >= self.lag_max => "its disk hangs or is slow; check that disk",
+            Some(ArchiveFailure::S3Unreachable) => ("S3 is unreachable or failing", see_log),
+            Some(ArchiveFailure::Unmounted) => ("its disk is not mounted", "mount it"),
+            None if self.lag >= self.lag_max => ("its disk hangs or is slow", "check that disk"),
             None => return None,
         };
-        let lag = span(self.lag.0);
-        let text =
-            format!("the archive is {lag} behind, because {why}, and it catches up by itself");
-        Some((Kind::ArchiveBehind, text))
+        let finding = format!("the archive is {} behind, because {why}", span(self.lag.0));
+        Some((
+            Kind::ArchiveBehind,
+            Advice::by_hand(finding, steps).note(", and it catches up by itself"),
+        ))
     }
 }
 
@@ -167,6 +172,6 @@ mod tests {
         let lag_max = Millis(30_000);
         let problem = |lag| ArchiveState { lag: Millis(lag), lag_max, failure: None }.problem();
         assert_eq!(problem(29_999), None);
-        assert!(problem(30_000).is_some_and(|(_, text)| text.contains("30 s behind")));
+        assert!(problem(30_000).is_some_and(|(_, it)| it.text().contains("30 s behind")));
     }
 }

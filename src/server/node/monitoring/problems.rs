@@ -1,6 +1,7 @@
 //! What can be wrong with a node: one list for STATUS, pages, metrics and the log.
 
 use base::time::{Instant, Millis};
+use cluster::Advice;
 
 /// A problem counts as resolved when it has not been seen for this long. If it returns sooner, it is the same problem.
 const OVER_AFTER: Millis = Millis(5000);
@@ -174,13 +175,16 @@ impl Kind {
 #[derive(Clone, Debug)]
 pub(crate) struct Problem {
     pub(crate) kind: Kind,
-    /// What is wrong, and what to do.
-    pub(crate) text: String,
+    pub(crate) advice: Advice,
 }
 
 impl From<&Problem> for replies::Problem {
-    fn from(Problem { kind, text }: &Problem) -> Self {
-        Self { name: kind.name().to_owned(), critical: kind.is_critical(), text: text.clone() }
+    fn from(Problem { kind, advice }: &Problem) -> Self {
+        Self {
+            name: kind.name().to_owned(),
+            critical: kind.is_critical(),
+            text: advice.to_string(),
+        }
     }
 }
 
@@ -190,12 +194,12 @@ pub(crate) struct ProblemLog(Vec<(Kind, Instant)>);
 
 impl ProblemLog {
     /// Logs each problem once when it appears, and once when it is resolved.
-    pub(crate) fn note(&mut self, now: Instant, found: impl Iterator<Item = (Kind, String)>) {
-        for (kind, text) in found {
+    pub(crate) fn note(&mut self, now: Instant, found: impl Iterator<Item = (Kind, Advice)>) {
+        for (kind, advice) in found {
             if let Some((_, seen)) = self.0.iter_mut().find(|(known, _)| *known == kind) {
                 *seen = now;
             } else {
-                tracing::warn!(problem = kind.name(), "{text}");
+                tracing::warn!(problem = kind.name(), "{advice}");
                 self.0.push((kind, now));
             }
         }

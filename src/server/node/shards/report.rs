@@ -8,6 +8,7 @@ use base::{
     shards::{Owner, Owners, Phase, Shard, ShardId, SlotSet, TargetAssignment},
     time::{Instant, Millis},
 };
+use cluster::{Advice, Remedy};
 use replies::{Moves, ShardList};
 use strong::{Obstacle, Rollback};
 
@@ -17,11 +18,9 @@ const PROBLEMS_MAX: usize = 16;
 const STANDSTILL_S: u64 = 60;
 const STANDSTILL_SIZE: u64 = 32 * 1024 * 1024;
 const NO_LEADER: &str = "has no leader that this node reaches, so requests for its slots fail";
-const LACKS_USERS: &str =
-    "gets no slots until all its members have the users of the cluster; start those that are down";
-const FULL: &str = "it has no room; raise its max-memory, or free its disk";
-const INCOMPLETE: &str = "a move ends only while all members of both are up and have their data; \
-    start or remove the missing ones";
+const LACKS_USERS: &str = "gets no slots until all its members have the users of the cluster";
+const SEE_LEADERS: &str = "see STATUS and the logs at the leaders of the shards";
+const INCOMPLETE: &str = "a move ends only while all members of both are up and have their data";
 const MISFIT: &str =
     "their logs contradict each other; one of them may have been set back to earlier data";
 
@@ -92,11 +91,11 @@ impl Report<'_> {
             .collect()
     }
 
-    fn member_problem(&self, id: ShardId) -> Option<(Kind, String)> {
+    fn member_problem(&self, id: ShardId) -> Option<(Kind, Advice)> {
         let down = self.unreachable(id).join(", ");
-        let text =
-            format!("shard {id} can't reach {down}; start what is down, or check the network");
-        (!down.is_empty()).then_some((Kind::ShardMemberDown, text))
+        let advice =
+            Advice::by_hand(format!("shard {id} can't reach {down}"), "start what is down");
+        (!down.is_empty()).then(|| (Kind::ShardMemberDown, advice.or(Remedy::CheckNetwork)))
     }
 
     fn rollback(&self, shard: ShardId) -> Option<Rollback> {
@@ -107,11 +106,11 @@ impl Report<'_> {
     }
 
     /// Describes why a rolled-back shard does not serve its slots although it has a leader, and what to do.
-    fn rollback_problem(&self, id: ShardId) -> Option<(Kind, String)> {
+    fn rollback_problem(&self, id: ShardId) -> Option<(Kind, Advice)> {
         let rollback = self.rollback(id)?;
         let (first, then) = match rollback {
             Rollback::Forgotten if id == self.me => {
-                return Some((Kind::ShardBehind, Rollback::OF_THIS_CLUSTER.to_owned()));
+                return Some(Self::forgotten());
             }
             Rollback::Forgotten => ("start it with newer data", "makes it a shard again"),
             Rollback::Orphans => ("start it with newer data", "serves these slots empty"),
@@ -119,9 +118,18 @@ impl Report<'_> {
                 ("start the shards that are down", "goes on with what is known")
             }
         };
-        let text =
-            format!("{}; {first}, or `quorate shards recover {id}` {then}", rollback.cause(id));
-        Some((Kind::ShardBehind, text))
+        let recover = Remedy::by_hand(format!("`quorate shards recover {id}` {then}"));
+        Some((
+            Kind::ShardBehind,
+            Advice::by_hand(rollback.cause(id).to_string(), first).or(recover),
+        ))
+    }
+
+    /// Returns the problem of a node whose data do not say that its cluster is a shard.
+    pub(crate) fn forgotten() -> (Kind, Advice) {
+        let (finding, steps) =
+            Rollback::OF_THIS_CLUSTER.split_once("; ").expect("the text has both parts");
+        (Kind::ShardBehind, Advice::by_hand(finding, steps))
     }
 
     fn addresses<'s>(&'s self, shard: &'s Shard) -> &'s [MemberAddress] {
@@ -157,7 +165,7 @@ impl Report<'_> {
     /// Describes what keeps slots from being served or from moving, which members are down, and what to do. Only with
     /// `is_for_list`, which is for the list of shards, does this cover a missing leader or member of this node's own
     /// shard, and shards that are still joining.
-    pub(crate) fn problems(&self, is_for_list: bool) -> Vec<(Kind, String)> {
+    pub(crate) fn problems(&self, is_for_list: bool) -> Vec<(Kind, Advice)> {
         let is_down = |shard: &&Shard| {
             let lost_for = self
                 .shard_links
@@ -174,15 +182,21 @@ impl Report<'_> {
         let is_unexplained = down.clone().next().is_none() && behind.is_empty();
         let down = down.filter(|shard| is_for_list || shard.id != self.me).map(|shard| {
             let (id, members) = (shard.id, self.members(shard).join(", "));
+            let down = Advice::new(format!("shard {id} {NO_LEADER}"));
             let advice = match self
                 .shard_links
                 .get(&id)
                 .and_then(|shard_link| shard_link.refusal.as_ref())
             {
-                Some(why) => format!("TLS with a member of shard {id} fails: {why}"),
-                None => format!("start its members ({members}), or check the network"),
+                Some(why) => down.then(
+                    &format!("; TLS with a member of shard {id} fails: "),
+                    Remedy::by_hand(why.to_string()),
+                ),
+                None => down
+                    .advise(Remedy::by_hand(format!("start its members ({members})")))
+                    .or(Remedy::CheckNetwork),
             };
-            (Kind::ShardDown, format!("shard {id} {NO_LEADER}; {advice}"))
+            (Kind::ShardDown, advice)
         });
         let obstacles = self.assignment.shards.iter().filter_map(|shard| self.obstacle(shard.id));
         let mut stuck = Vec::from_iter(
@@ -192,7 +206,12 @@ impl Report<'_> {
             is_for_list && self.state(shard.id).is_some_and(|state| state.role.lacks_users)
         };
         let unready = self.assignment.those(Phase::Joining).filter(lacks_users);
-        stuck.extend(unready.map(|shard| format!("shard {} {LACKS_USERS}", shard.id)));
+        stuck.extend(unready.map(|shard| {
+            Advice::by_hand(
+                format!("shard {} {LACKS_USERS}", shard.id),
+                "start those that are down",
+            )
+        }));
         if stuck.is_empty() && is_unexplained {
             stuck.extend(self.standstill());
         }
@@ -207,35 +226,37 @@ impl Report<'_> {
         let is_outdated =
             |shard: &&Shard| self.state(shard.id).is_some_and(|state| state.role.is_outdated);
         let outdated = self.assignment.shards.iter().filter(is_outdated).map(|shard| {
-            (Kind::ShardDown, Protocol::too_old(&format!("a member of shard {}", shard.id)))
+            (
+                Kind::ShardDown,
+                Advice::new(Protocol::too_old(&format!("a member of shard {}", shard.id))),
+            )
         });
         behind
             .into_iter()
             .chain(outdated)
             .chain(down)
-            .chain(stuck.into_iter().map(|text| (Kind::MoveStuck, text)))
+            .chain(stuck.into_iter().map(|advice| (Kind::MoveStuck, advice)))
             .chain(members)
             .take(PROBLEMS_MAX)
             .collect()
     }
 
     /// Describes why a shard can't move its slots away.
-    fn obstacle(&self, id: ShardId) -> Option<String> {
+    fn obstacle(&self, id: ShardId) -> Option<Advice> {
         let (to, obstacle) = self.state(id)?.obstacle?;
-        let why = match obstacle {
-            Obstacle::Incomplete => INCOMPLETE,
-            Obstacle::Full => FULL,
-            _ => MISFIT,
+        let (why, steps) = match obstacle {
+            Obstacle::Incomplete => (INCOMPLETE, "start or remove the missing ones"),
+            Obstacle::Full => ("it has no room", "raise its max-memory, or free its disk"),
+            _ => (MISFIT, SEE_LEADERS),
         };
-        Some(format!("shard {to} takes no slots of shard {id}: {why}"))
+        Some(Advice::by_hand(format!("shard {to} takes no slots of shard {id}: {why}"), steps))
     }
 
-    fn standstill(&self) -> Option<String> {
+    fn standstill(&self) -> Option<Advice> {
         let (since, _) = self.pace.filter(|_| !self.assignment.is_stopped)?.last;
         let seconds = STANDSTILL_S + STANDSTILL_SIZE.checked_div(self.assignment.rate).unwrap_or(0);
-        (self.now.since(since).0 / 1000 >= seconds).then(|| {
-            format!("no slot has moved for {seconds} s; see STATUS and the logs at the leaders of the shards")
-        })
+        (self.now.since(since).0 / 1000 >= seconds)
+            .then(|| Advice::by_hand(format!("no slot has moved for {seconds} s"), SEE_LEADERS))
     }
 
     /// Describes this node's shard: its ID, phase and number of slots.
@@ -296,7 +317,7 @@ impl Report<'_> {
         }
         self.problems(true)
             .iter()
-            .fold(text, |text, (_, problem)| text + "problem: " + problem + "\n")
+            .fold(text, |text, (_, problem)| text + "problem: " + problem.text() + "\n")
     }
 
     pub(crate) fn list(&self) -> ShardList {
@@ -332,7 +353,11 @@ impl Report<'_> {
             shards: shards.collect(),
             moves: (left > 0).then_some(moves),
             refusal: Some(self.assignment.refusal.clone()).filter(|refusal| !refusal.is_empty()),
-            problems: self.problems(true).into_iter().map(|(_, text)| text).collect(),
+            problems: self
+                .problems(true)
+                .into_iter()
+                .map(|(_, advice)| advice.to_string())
+                .collect(),
         }
     }
 }
