@@ -64,8 +64,8 @@ impl World<'_> {
         }
         let is_member = self.case.shards.is_some() || self.membership.is_member(id);
         let Some(node) = self.hosts[id].node.as_deref().filter(|_| is_member) else { return };
-        if self.faults_on > 0 || !self.terms.is_empty() {
-            self.terms.insert(node.raft().term());
+        if self.faults_on > 0 || !self.terms.seen.is_empty() {
+            self.terms.seen.insert(node.raft().term());
         }
         match self.raft_logs[id / self.case.cluster_size()].look(id, node) {
             Ok(true) => self.disaster_loss.on_disaster_start(self.net.now_us),

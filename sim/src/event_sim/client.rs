@@ -8,7 +8,7 @@ use super::backup::BackupClient;
 use super::{
     World,
     net::{Call, Caller, EndId, Event, Owner, Segment},
-    refusals::check_listed_problems,
+    refusals::{check_listed_problems, explains_refusal},
 };
 use crate::{
     case::{Dialect, FaultClass, Op, Step, Then, Torn},
@@ -17,7 +17,6 @@ use crate::{
     oracle::{DisasterLoss, wait},
     trace::EventKind,
 };
-use base::members::{Members, Stage};
 use node::LinkId;
 use std::{collections::VecDeque, ops::Range};
 
@@ -339,22 +338,10 @@ impl World<'_> {
     fn check_refusal(&mut self, index: usize) {
         let entry = &self.history[index];
         let (host, now) = (&self.hosts[entry.node], self.now(entry.node));
-        // A real node gives up a link long before two round trips take as long as its requests may. Here the timeout of
-        // requests can be the shorter one.
-        let is_link_too_slow =
-            || 4 * self.net.added_latency_max_us() >= self.case.config.timing.request.0 * 1000;
-        // A node refuses its clients in the last stage of its removal. It shows that as the reason why it is not ready.
-        let is_leaving =
-            |it: &Members| it.configuration().stage == Stage::Joint && !it.own().stays();
-        let names_problem = || {
-            let node = host.node.as_ref();
-            // A copy that lacks keys explains no refusal.
-            let explains = |name: &&str| *name != "keys_not_copied";
-            node.is_none_or(|it| {
-                it.problem_names(now).iter().any(explains) || is_leaving(it.members())
-            }) || is_link_too_slow()
-        };
-        let judged = self.refusals.check(entry, host.incarnation, names_problem);
+        let mut refusals = std::mem::take(&mut self.refusals);
+        let names_problem = || explains_refusal(self, entry.node, entry.op.is_read());
+        let judged = refusals.check(entry, host.incarnation, names_problem);
+        self.refusals = refusals;
         // Problems travel only when a node measures, which it does here if its disk fills up.
         let is_measured = self.fault_kinds.iter().any(|it| it.class() == FaultClass::LowDisk);
         let node = host.node.as_ref().filter(|_| is_measured);

@@ -1,7 +1,7 @@
 //! The final phase of a run: no more faults start, and only the nodes listed in the case's `core` stay up. Within a
 //! limited time they must serve every database, and all replicas must become identical.
 
-use super::{World, host::Host, like_redis, net::Event};
+use super::{World, advice, like_redis, net::Event};
 use crate::{
     case::{FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Feature, Op, Step, search::SearchOp},
     chance::Chance,
@@ -11,7 +11,7 @@ use crate::{
 };
 use base::record::{Db, Version};
 use data::store::strong::has_deadline;
-use node::{Measured, Node};
+use node::{Measured, Node, own_status};
 
 /// The interval at which replicas are compared in the final phase.
 pub(super) const COMPARE_MS: u64 = 100;
@@ -53,6 +53,9 @@ pub(super) struct Probe {
     next_key: usize,
     /// Index in the history at which the last attempt starts.
     first: usize,
+    /// Whether the node has taken the writes. The last attempt only reads, because a read that follows a write in a
+    /// pipeline may be answered by the leader.
+    has_written: bool,
     served: bool,
 }
 
@@ -109,14 +112,18 @@ impl World<'_> {
         loop {
             self.advance(COMPARE_MS)?;
             let waited_ms = self.net.now_us / 1000 - quiet_ms;
-            self.restart_stuck_cluster(&core);
+            advice::follow(self);
             let served = self.ask_again(&mut probes);
             let served = served && self.leftover().is_none();
             // The replicas must agree twice in a row, since messages may still have been in flight.
             match (served && self.agrees(&core) && self.agrees_on_users(), agreed) {
                 (true, true) => return Ok(waited_ms),
                 (one, _) if waited_ms < settle_ms => agreed = one,
-                _ => return Err(self.overdue(&probes).after(waited_ms)),
+                _ => {
+                    let mut failure = self.overdue(&probes);
+                    failure.detail += &advice::describe(self);
+                    return Err(failure.after(waited_ms));
+                }
             }
         }
     }
@@ -167,6 +174,7 @@ impl World<'_> {
                 keys: if db == Db::STRONG { keys.collect() } else { Vec::new() },
                 next_key: 0,
                 first: 0,
+                has_written: false,
                 served: false,
             }
         };
@@ -186,7 +194,8 @@ impl World<'_> {
             let mut asked = asked.filter(|entry| entry.client == probe.sim_client).peekable();
             if probe.attempts > 0 && asked.peek().is_some() && asked.all(is_served) {
                 probe.next_key += at_once;
-                probe.served = probe.next_key >= probe.own;
+                probe.served = probe.has_written;
+                probe.has_written = probe.next_key >= probe.own;
                 probe.wait_ms = 0;
             }
             if !probe.served {
@@ -213,8 +222,13 @@ impl World<'_> {
         let at_ms = self.net.now_us / 1000 + probe.wait_ms;
         let (node, db, client) = (probe.node, probe.db, probe.sim_client);
         let (key, value) = (format!("probe{node}"), format!("probe{node}.{}", probe.attempts));
-        let mut ops = vec![Op::Set { key, value }];
-        let keys = probe.keys.iter().skip(probe.next_key).take(at_once);
+        let mut ops =
+            vec![if probe.has_written { Op::Get { key } } else { Op::Set { key, value } }];
+        let keys = probe.keys.iter().skip(probe.next_key).take(if probe.has_written {
+            0
+        } else {
+            at_once
+        });
         ops.extend(keys.map(|key| Op::Get { key: key.clone() }));
         probe.attempts += 1;
         // Use a new connection: an old one may lead to an earlier incarnation without the client knowing.
@@ -223,10 +237,16 @@ impl World<'_> {
         self.net.schedule(self.net.now_us, Event::Wake(client));
     }
 
-    /// Whether a node must serve a database. Databases 0 and 1 need a majority of voting members.
+    /// Whether a node must serve a database. Databases 0 and 1 need a majority of voting members, and a node that says
+    /// that it is ready claims to have one.
     fn must_serve(&self, probe: &Probe) -> bool {
         let is_blocked = probe.db == 1 && self.is_quorum_blocked(probe.node);
-        probe.db == 2 || (!is_blocked && self.must_serve_majorities(probe.node, probe.db == 0))
+        let is_ready = || {
+            self.node(probe.node).is_some_and(|it| own_status(it, self.now(probe.node)).is_ready)
+        };
+        probe.db == 2
+            || (!is_blocked
+                && (self.must_serve_majorities(probe.node, probe.db == 0) || is_ready()))
     }
 
     /// Whether database 1 must wait at a node, because that node or too many others wait for a source.
@@ -321,27 +341,6 @@ impl World<'_> {
         let counts = if is_strong { votes_everywhere } else { Node::votes };
         let votes = |node: &&usize| self.hosts[**node].node.as_deref().is_some_and(counts);
         self.case.config.core.iter().filter(votes).count() >= self.quorum()
-    }
-
-    /// Acts as the operator: if all nodes are up but no majority has voted for a while, restarts them all with
-    /// `--cold-start`.
-    fn restart_stuck_cluster(&mut self, core: &[usize]) {
-        let votes = |host: &Host| host.node.as_ref().is_some_and(|node| node.votes());
-        let voters = self.hosts.iter().filter(|host| votes(host)).count();
-        if core.len() < self.hosts.len() || voters >= self.quorum() || self.repairs_itself {
-            self.stuck_since_us = None;
-            return;
-        }
-        let since_us = *self.stuck_since_us.get_or_insert(self.net.now_us);
-        let timeout_ms = self.case.config.settle_ms() / 8;
-        if self.net.now_us < since_us + timeout_ms * 1000 {
-            return;
-        }
-        self.stuck_since_us = None;
-        for id in 0..self.hosts.len() {
-            self.end_incarnation(id, true);
-            self.start_disaster(id);
-        }
     }
 
     pub(super) fn quorum(&self) -> usize {

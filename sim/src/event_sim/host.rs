@@ -237,7 +237,7 @@ impl World<'_> {
 
     /// Starts a new incarnation from the disk with `--cold-start`.
     pub(super) fn start_disaster(&mut self, id: usize) {
-        self.note_loss(self.has_fatal_damage, 0);
+        self.note_loss(self.damage.is_fatal, 0);
         self.start_as(id, true);
     }
 

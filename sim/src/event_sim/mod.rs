@@ -23,6 +23,7 @@ use crate::{
         raft_log::RaftLog,
         redis_replica::Writes,
         scan::Watches,
+        slowness::Terms,
         version_monotonicity::VersionMonotonicity,
     },
     recording::Recording,
@@ -45,6 +46,7 @@ use stop::Phase;
 
 mod absences;
 mod acl_files;
+mod advice;
 mod archives;
 mod backup;
 mod busy;
@@ -131,8 +133,7 @@ struct World<'c> {
     majority_evidence: MajorityEvidence,
     absences: absences::Absences,
     fatal: fatal_state::Fatal,
-    /// The terms in which nodes have been since the first fault began.
-    terms: BTreeSet<raft::Term>,
+    terms: Terms,
     /// The cached result of [`Case::slowed_by_ms`].
     slowed_by_ms: u64,
     /// The data directories that nodes have voted with.
@@ -173,14 +174,8 @@ struct World<'c> {
     lost: bool,
     /// What databases 0 and 1 may have lost in a disaster recovery start.
     disaster_loss: DisasterLoss,
-    /// Whether the logs of all members were damaged at once.
-    has_damaged_logs: bool,
-    /// Whether that damage, or a loss right after it, may have destroyed all copies of an entry.
-    has_fatal_damage: bool,
-    /// Whether the members must recover from their damage without an operator.
-    repairs_itself: bool,
-    /// Since when no majority has been voting although all nodes are up.
-    stuck_since_us: Option<u64>,
+    damage: damaged_logs::Damage,
+    operator: advice::Operator,
 }
 
 /// Runs a case without shards. With `events` the trace keeps its events, not only their hash.
@@ -236,7 +231,7 @@ impl<'c> World<'c> {
             raft_logs: clusters.map(|_| RaftLog::new(case.following.is_some())).collect(),
             absences: absences::Absences::default(),
             fatal: fatal_state::Fatal::new(case),
-            terms: BTreeSet::new(),
+            terms: Terms::default(),
             slowed_by_ms: case.slowed_by_ms(),
             majority_evidence: MajorityEvidence::default(),
             directory_ids: DirectoryIds::default(),
@@ -262,10 +257,8 @@ impl<'c> World<'c> {
             disk_failure: None,
             lost: false,
             disaster_loss: DisasterLoss::default(),
-            has_damaged_logs: false,
-            has_fatal_damage: false,
-            repairs_itself: false,
-            stuck_since_us: None,
+            damage: damaged_logs::Damage::default(),
+            operator: advice::Operator::new(case.seed),
         };
         world.net.recording = recording;
         world.begin();

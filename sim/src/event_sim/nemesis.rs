@@ -33,6 +33,11 @@ impl World<'_> {
         if hook == Hook::DisasterStartBegun || is_alone {
             self.raft_log(node).on_disaster_start();
         }
+        if hook == Hook::TransferSent {
+            self.terms
+                .transferred
+                .extend(self.hosts[node].node.as_ref().map(|it| it.raft().term()));
+        }
         if self.case.shards.is_none() {
             self.check_hook(node, hook);
         }
@@ -381,9 +386,9 @@ impl World<'_> {
                 BitRot { .. } | ColdRestart { .. } | DiskFull { .. } | Misdirected { .. }
             )
         };
-        self.repairs_itself = !needs_operator && !self.case.faults.iter().any(stops_voters);
-        (self.has_damaged_logs, self.has_fatal_damage) = (true, is_fatal);
-        self.raft_log(0).keeps_entries = true;
+        self.damage.repairs_itself = !needs_operator && !self.case.faults.iter().any(stops_voters);
+        (self.damage.has_happened, self.damage.is_fatal) = (true, is_fatal);
+        self.raft_log(0).last_kept = Some(raft::Index(u64::MAX));
     }
 
     /// Has a node check its files, if it is running.
@@ -601,10 +606,10 @@ impl World<'_> {
         if lost {
             // Until the members have recovered from damaged logs, an entry of any age may be on one disk only.
             let is_recovering = self.members().any(|(_, node)| !votes_everywhere(node));
-            self.has_fatal_damage |= self.has_damaged_logs && is_recovering;
+            self.damage.is_fatal |= self.damage.has_happened && is_recovering;
             self.lost = true;
-            self.repairs_itself = false;
-            self.raft_logs.iter_mut().for_each(|log| log.keeps_entries = false);
+            self.damage.repairs_itself = false;
+            self.raft_logs.iter_mut().for_each(|log| log.last_kept = None);
             self.disaster_loss.on_loss(since_us);
             self.forget_majorities();
         }

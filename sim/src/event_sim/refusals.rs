@@ -1,11 +1,12 @@
-//! Checks that a node which keeps refusing its clients names a problem in its status, and that the status lists no
-//! problem of a member that is out of reach.
+//! Checks that a node which keeps refusing its clients names a problem in its status that can explain it, and that the
+//! status lists no problem of a member that is out of reach.
 
 use std::collections::BTreeMap;
 
-use base::time::Now;
+use base::{members::Stage, time::Now};
 use node::{Node, cluster_problems};
 
+use super::World;
 use crate::{
     history::{Entry, Outcome},
     oracle::{Failure, Kind},
@@ -52,9 +53,61 @@ impl Refusals {
         if has_named_problem || entry.start_us < first_us + REFUSING_MAX_US {
             return Ok(());
         }
-        let detail =
-            format!("n{} has refused its clients for 10 s, and names no problem", entry.node);
+        let detail = format!(
+            "n{} has refused its clients for 10 s, and no problem of it explains that",
+            entry.node
+        );
         Err(Failure::new(Kind::Safety, "status", &detail))
+    }
+}
+
+/// For one MEMBERS command: since when each node has refused it, without a problem that explains that.
+#[derive(Debug, Default)]
+pub(super) struct ChangeRefusals(BTreeMap<usize, u64>);
+
+impl ChangeRefusals {
+    /// Takes note of a node's reply. One that begins with `ERR` says itself what is wrong with the command.
+    pub(super) fn check(
+        &mut self,
+        now_us: u64,
+        id: usize,
+        (line, reply): (&str, &str),
+        is_explained: bool,
+    ) -> Result<(), Failure> {
+        if is_explained || !(reply.starts_with("NOREPLICAS") || reply.starts_with("INDOUBT")) {
+            self.0.remove(&id);
+        } else if now_us >= *self.0.entry(id).or_insert(now_us) + REFUSING_MAX_US {
+            let detail = format!(
+                "n{id} has refused {line} for 10 s, and no problem of it explains that: {reply}"
+            );
+            return Err(Failure::new(Kind::Safety, "status", detail.trim_end()));
+        }
+        Ok(())
+    }
+}
+
+/// Whether the status of a node explains that it refuses a read, or else a write, in a strong database.
+pub(super) fn explains_refusal(world: &World<'_>, id: usize, is_read: bool) -> bool {
+    let Some(node) = world.node(id) else { return true };
+    // A real node gives up a link long before two round trips take as long as its requests may. Here the timeout of
+    // requests can be the shorter one.
+    let is_link_too_slow =
+        4 * world.net.added_latency_max_us() >= world.case.config.timing.request.0 * 1000;
+    // A node refuses its clients in the last stage of its removal. It shows that as the reason why it is not ready.
+    let members = node.members();
+    let is_leaving = members.configuration().stage == Stage::Joint && !members.own().stays();
+    is_link_too_slow
+        || is_leaving
+        || node.problem_names(world.now(id)).iter().any(|name| explains(name, is_read))
+}
+
+fn explains(problem: &str, is_read: bool) -> bool {
+    match problem {
+        "catching_up" | "copy_incomplete" | "disk_stalled" | "displaced" | "leader_busy"
+        | "member_stalled" | "memory_too_small" | "no_leader" | "no_majority" | "shard_behind"
+        | "shard_down" | "stuck" => true,
+        "disk_full" | "fenced" | "memory_full" => !is_read,
+        _ => false,
     }
 }
 

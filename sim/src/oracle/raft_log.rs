@@ -44,8 +44,8 @@ pub struct RaftLog {
     /// Whether the term may jump by `LEAP`: the members have agreed on a disaster recovery start, or start from
     /// backups.
     may_leap: bool,
-    /// Whether even a disaster recovery start must keep the committed entries.
-    pub keeps_entries: bool,
+    /// The index up to which even a disaster recovery start must keep the committed entries.
+    pub last_kept: Option<Index>,
     /// Whether nothing is checked, because the run makes the logs diverge.
     pub is_off: bool,
     /// Whether the tables may have a following state and staged keys, which a replay leaves out.
@@ -88,7 +88,8 @@ impl RaftLog {
             return Ok(has_leapt);
         };
         // The snapshot that a member makes of a damaged checkpoint has a term without a leader.
-        if self.may_leap && !self.keeps_entries && applied.term.0 >= self.highest_term() + LEAP {
+        let may_drop = self.last_kept != Some(Index(u64::MAX));
+        if self.may_leap && may_drop && applied.term.0 >= self.highest_term() + LEAP {
             return Ok(has_leapt);
         }
         let (tables, leads) = (node.tables(), raft.leads().is_some());
@@ -189,6 +190,7 @@ impl RaftLog {
             }
             None => {}
         }
+        let mut has_lost = false;
         if term.0 >= highest + LEAP {
             if !self.may_leap {
                 return Err(failure(&format!(
@@ -196,14 +198,14 @@ impl RaftLog {
                     term.0
                 )));
             }
-            if !self.keeps_entries {
-                (self.first_term, self.committed) = (term, BTreeMap::new());
-                return Ok(highest > 0);
+            if self.last_kept != Some(Index(u64::MAX)) {
+                self.committed.retain(|index, _| Some(*index) <= self.last_kept);
+                (self.first_term, has_lost) = (term, highest > 0);
             }
         }
         let raft = node.raft();
         let Some((index, (of, _))) = self.committed.iter().rfind(|(_, (of, _))| *of < term) else {
-            return Ok(false);
+            return Ok(has_lost);
         };
         if raft.last().index < *index || raft.entry(*index).is_some_and(|entry| entry.term != *of) {
             return Err(failure(&format!(
@@ -211,7 +213,7 @@ impl RaftLog {
                 term.0, index.0, of.0
             )));
         }
-        Ok(false)
+        Ok(has_lost)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks that busy nodes, low-bandwidth links and slow disks only delay requests, and do not make them fail.
 //!
 //! This holds for the cases that [`crate::case::Case::slowed_from_ms`] accepts. There must be no election either,
-//! unless a disk is slow or the priorities differ, in which case a leader may transfer its leadership.
+//! unless a disk is slow. If the priorities differ, a leader may transfer its leadership.
 
 use std::collections::BTreeSet;
 
@@ -18,13 +18,22 @@ use crate::{
 
 const ORACLE: &str = "slowness";
 
-/// Checks a run. `terms` are the Raft terms that nodes have been in since the first fault.
-pub fn check(case: &Case, history: &[Entry], terms: &BTreeSet<Term>) -> Result<(), Failure> {
+/// The Raft terms of a run.
+#[derive(Debug, Default)]
+pub struct Terms {
+    /// Those that nodes have been in since the first fault began.
+    pub seen: BTreeSet<Term>,
+    /// Those whose leader has asked another member to succeed it.
+    pub transferred: BTreeSet<Term>,
+}
+
+pub fn check(case: &Case, history: &[Entry], terms: &Terms) -> Result<(), Failure> {
     let Some(from_ms) = case.slowed_from_ms() else { return Ok(()) };
     let classes = case.classes();
     let fail = |detail: &str| Err(Failure::new(Kind::Liveness, ORACLE, detail));
     let has_preference = case.config.priorities.windows(2).any(|pair| pair[0] != pair[1]);
-    if terms.len() > 1 && !classes.contains(&FaultClass::SlowDisk) && !has_preference {
+    let is_transfer = |term: &Term| has_preference && terms.transferred.contains(&Term(term.0 - 1));
+    if !terms.seen.iter().skip(1).all(is_transfer) && !classes.contains(&FaultClass::SlowDisk) {
         return fail(&format!("there was an election, though nodes were only slow: {terms:?}"));
     }
     let must_succeed = |entry: &&Entry| {

@@ -119,13 +119,15 @@ subjects! {
         "suspect",
         /// A node whose disk hangs reports it.
         "health",
-        /// A node names a problem if it has refused its clients for ten seconds, has no complete copy, or is open
-        /// beside its open source. Refusals don't count in the last stage of the node's removal, or while any link is
-        /// slowed by a quarter of the request timeout or more. It lists no problem of a member that it does not reach.
-        /// In the end it names `settings_differ` exactly if clients can notice that the members differ.
+        /// A node that has refused its clients for ten seconds names a problem that can explain it. So does one that
+        /// has no complete copy, or is open beside its open source. Refusals don't count in the last stage of the
+        /// node's removal, or while any link is slowed by a quarter of the request timeout or more. A node lists no
+        /// problem of a member that it does not reach. In the end it names `settings_differ` exactly if clients can
+        /// notice that the members differ.
         "status",
-        /// After the faults, all nodes serve requests again. Database 1 may wait for the only members that have a
-        /// horizon, if they stay down and the waiting node reports `catch_up_blocked`.
+        /// After the faults, and after the steps that the status advises, every node that has a majority or says that
+        /// it is ready serves reads and writes. Database 1 may wait for the only members that have a horizon, if they
+        /// stay down and the waiting node reports `catch_up_blocked`.
         "service",
         /// After the faults, at most one member leads.
         "leaders",

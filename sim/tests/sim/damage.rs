@@ -49,6 +49,7 @@ fn the_oracles_find_a_merge_that_loses_entries() {
         (Mutant::DropsDetachedEntries, false),
         (Mutant::StartsDespiteGap, true),
         (Mutant::TrustsUnknownEnd, true),
+        (Mutant::UnderstatesLoss, true),
     ] {
         let mut cases = (0..30).map(|seed| damaged_logs(seed, is_fatal));
         let case = cases.find(|case| oracle_with(case, Some(bug)).is_some());

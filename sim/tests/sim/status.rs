@@ -1,8 +1,10 @@
 //! Tests the oracle for a node that keeps refusing its clients.
 
 use base::probe::{Hook, Mutant, plant};
+use raft::Term;
 use sim::{
     case::{Case, Fault, FaultKind, Op, Step, When},
+    oracle::slowness::{self, Terms},
     runner::{Simulator, run_case},
 };
 
@@ -37,6 +39,67 @@ fn a_node_that_refuses_for_ten_seconds_must_name_a_problem() {
     case.faults = vec![kill(1), kill(2)];
     let found = oracle_with(&case, Some(Mutant::HidesProblems));
     assert_eq!((found, oracle_with(&case, None)), (Some("status"), None));
+}
+
+#[test]
+fn a_member_that_is_down_explains_no_refusal() {
+    let mut case = counting_case(20_000, (2000..20_000).step_by(1000));
+    case.faults = Vec::from([1, 2].map(|node| fault(3000, 16_000, FaultKind::Kill { node })));
+    assert_eq!(oracle_with(&case, Some(Mutant::HidesMissingMajority)), Some("status"));
+}
+
+#[test]
+fn a_node_that_says_that_it_is_ready_must_serve() {
+    let mut case = counting_case(3000, [2000]);
+    // With these numbers the final requests are too far apart to count as one series of refusals.
+    (case.config.core, case.config.clients, case.config.slots) = (vec![0], 60, 256);
+    case.workload.steps.clear();
+    let found = oracle_with(&case, Some(Mutant::HidesMissingMajority));
+    assert_eq!((found, oracle_with(&case, None)), (Some("service"), None));
+}
+
+#[test]
+fn the_status_must_say_how_to_go_on_without_a_majority_that_is_gone() {
+    let mut case = counting_case(4000, [2000]);
+    case.config.founders = Some(3);
+    let death = |node| fault(3000, 0, FaultKind::Death { node, fatal: true });
+    case.faults = vec![death(1), death(2)];
+    let found = oracle_with(&case, Some(Mutant::HidesRescue));
+    assert_eq!((found, oracle_with(&case, None)), (Some("completion"), None));
+}
+
+#[test]
+fn the_status_must_name_the_right_members_for_a_cold_start() {
+    let case = |seed| {
+        let mut case = Case { seed, ..counting_case(4000, [2000]) };
+        case.config.disks.everysec = true;
+        case.faults = Vec::from([1, 2].map(|node| fault(3000, 100, FaultKind::PowerLoss { node })));
+        case
+    };
+    let cases = Vec::from_iter((0..6).map(case));
+    assert!(cases.iter().all(|case| oracle_with(case, None).is_none()));
+    assert!(
+        cases.iter().any(|case| oracle_with(case, Some(Mutant::AdvisesWrongMembers)).is_some())
+    );
+}
+
+#[test]
+fn slow_nodes_with_different_priorities_may_transfer_the_leadership_but_hold_no_other_election() {
+    let mut case = counting_case(9000, [2000]);
+    case.faults = vec![fault(8000, 500, FaultKind::Busy { node: 0 })];
+    let mut is_accepted = |priorities: [i32; 3], transferred: u64| {
+        case.config.priorities = priorities.into();
+        let terms =
+            Terms { seen: [Term(4), Term(5)].into(), transferred: [Term(transferred)].into() };
+        slowness::check(&case, &[], &terms).is_ok()
+    };
+    assert!(is_accepted([0, 0, 1], 4));
+    assert!(!is_accepted([0, 0, 1], 3));
+    assert!(!is_accepted([1, 1, 1], 4));
+}
+
+fn fault(at_ms: u64, for_ms: u64, kind: FaultKind) -> Fault {
+    Fault { when: When::At(at_ms), for_ms, kind }
 }
 
 #[test]

@@ -149,7 +149,7 @@ impl World<'_> {
         {
             return Ok(());
         }
-        let (emptied, survivors) = members.split_at(members.len() / 2 + 1);
+        let emptied = &members[..=members.len() / 2];
         for id in emptied {
             self.go_down(*id, false);
             self.hosts[*id].drive.wipe();
@@ -167,7 +167,7 @@ impl World<'_> {
                 "n{id} votes without a rescue, after most disks were lost"
             )));
         }
-        self.membership.rescuer = Some(survivors[0]);
+        self.operator.prefers_rescue = true;
         self.complete_changes().map(drop)
     }
 }

@@ -35,8 +35,6 @@ pub(super) struct Membership {
     passes: BTreeMap<(usize, usize), u32>,
     /// With discovery, the configuration that last removed a member at each address.
     removals: BTreeMap<MemberAddress, Configuration>,
-    /// The member that has kept its disk when a majority has lost theirs.
-    rescuer: Option<usize>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -84,7 +82,6 @@ impl Membership {
             commands: Vec::new(),
             passes: BTreeMap::new(),
             removals: BTreeMap::new(),
-            rescuer: None,
         };
         if case.shards.is_some() {
             (0..case.config.nodes).for_each(|id| membership.install(id, founder(case, id)));

@@ -1,5 +1,4 @@
-//! The simulated operator, who issues the commands of a case and, at the end of the run, deals with lost machines as
-//! the documentation prescribes.
+//! The MEMBERS commands of a case and of the operator, and the wait until their changes are complete.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +8,14 @@ use base::{
 };
 use node::{Addresses, Node, Origin};
 
-use super::{hosts, is_quorum};
+use super::hosts;
 use crate::{
-    case::{Command, FaultClass},
+    case::Command,
     event_sim::{
-        World,
-        ending::{COMPARE_MS, votes_everywhere},
+        World, advice,
+        ending::COMPARE_MS,
         net::{EndId, Event, Segment},
+        refusals::{ChangeRefusals, explains_refusal},
         stop::Phase,
     },
     oracle::{Failure, Kind},
@@ -29,6 +29,7 @@ pub(super) struct OperatorCommand {
     /// The connection of the current attempt, and the attempt's deadline.
     attempt: Option<(EndId, u64)>,
     reply: String,
+    refusals: ChangeRefusals,
 }
 
 impl OperatorCommand {
@@ -59,7 +60,14 @@ impl World<'_> {
     pub(in crate::event_sim) fn command(&mut self, node: usize, line: String, for_ms: u64) {
         let until_us = self.net.now_us + for_ms * 1000;
         self.net.schedule(self.net.now_us, Event::Command(self.membership.commands.len()));
-        let command = OperatorCommand { line, node, until_us, attempt: None, reply: String::new() };
+        let command = OperatorCommand {
+            line,
+            node,
+            until_us,
+            attempt: None,
+            reply: String::new(),
+            refusals: ChangeRefusals::default(),
+        };
         self.membership.commands.push(command);
     }
 
@@ -78,7 +86,9 @@ impl World<'_> {
             }
             self.net.close(end);
             command.attempt = None;
+            self.check_refused_change(index);
         }
+        let command = &mut self.membership.commands[index];
         if command.reply == "OK\n" || now_us > command.until_us {
             return;
         }
@@ -98,11 +108,20 @@ impl World<'_> {
         self.open(node, there, Origin::Accepted(Addresses::UNKNOWN));
     }
 
+    /// Checks the reply that a command has just got.
+    fn check_refused_change(&mut self, index: usize) {
+        let id = self.membership.commands[index].node - 1;
+        let is_explained = explains_refusal(self, id, false);
+        let OperatorCommand { line, reply, refusals, .. } = &mut self.membership.commands[index];
+        let judged = refusals.check(self.net.now_us, id, (line, reply), is_explained);
+        self.note_claim(judged);
+    }
+
     /// Waits until all members have a configuration that needs no further step. Returns the members.
     pub(in crate::event_sim) fn complete_changes(&mut self) -> Result<Vec<usize>, Failure> {
         let (quiet_ms, settle_ms) = (self.net.now_us / 1000, self.case.settle_ms());
         let pause_ms = self.case.config.reconnect_ms();
-        let (mut helped_ms, mut quorate_ms) = (quiet_ms, quiet_ms);
+        let mut answered_ms = quiet_ms;
         loop {
             self.advance(COMPARE_MS)?;
             let now_ms = self.net.now_us / 1000;
@@ -115,46 +134,20 @@ impl World<'_> {
             if now_ms > quiet_ms + 2 * settle_ms {
                 return Err(self.incomplete().after(now_ms - quiet_ms));
             }
-            let running = (0..self.hosts.len()).filter_map(|id| self.node(id));
-            let known =
-                running.map(Node::configuration).max_by_key(|configuration| configuration.epoch);
-            let Some(configuration) =
-                known.filter(|_| is_idle && now_ms > helped_ms + pause_ms).cloned()
-            else {
-                continue;
-            };
-            helped_ms = now_ms;
-            self.answer_seeds();
-            if self.has_quorum(&configuration) {
-                quorate_ms = now_ms;
-                self.remove_dead(&configuration);
-            } else if let Some(node) = self.membership.rescuer {
-                if configuration.stage != Stage::Rescued {
-                    self.command(node, "MEMBERS RESCUE NONE ACCEPT-LOSS".to_owned(), 0);
-                }
-            } else if now_ms > quorate_ms + settle_ms / 4 {
-                quorate_ms = now_ms;
-                self.restore_quorum(&configuration);
+            if is_idle {
+                advice::follow(self);
+            }
+            if is_idle && now_ms > answered_ms + pause_ms {
+                answered_ms = now_ms;
+                self.answer_seeds();
             }
         }
     }
 
-    /// Whether a quorum votes under `configuration`, and under every later configuration in a member's log, since Raft
-    /// uses a configuration before it is committed.
-    ///
-    /// The election after a disaster recovery start needs all voters. If one is lost before that election, the others
-    /// are not a quorum.
-    fn has_quorum(&self, configuration: &Configuration) -> bool {
-        let logged = Vec::from_iter(self.members().map(|(_, node)| node.raft().configuration()));
-        let is_whole = logged.iter().chain([&configuration]).all(|configuration| {
-            let mut voters = configuration.voters().chain(configuration.candidates());
-            voters.all(|id| self.membership.exists(id.index()))
-        });
-        let counts = if is_whole { Node::votes } else { votes_everywhere };
-        let later = logged.into_iter().filter(|logged| logged.epoch > configuration.epoch);
-        let mut configurations = later.chain([configuration]);
-        configurations
-            .all(|configuration| is_quorum(configuration, |id| self.node(id).is_some_and(counts)))
+    /// Returns the newest configuration that a running node has.
+    pub(in crate::event_sim) fn known_configuration(&self) -> Option<&Configuration> {
+        let running = (0..self.hosts.len()).filter_map(|id| self.node(id));
+        running.map(Node::configuration).max_by_key(|configuration| configuration.epoch)
     }
 
     /// Gives the newest configuration to nodes that have moved and are behind. Such a node was started with `--join`
@@ -207,7 +200,9 @@ impl World<'_> {
             .find(|id| !self.membership.is_member(*id) && self.node(*id).is_some_and(finds_member))
     }
 
-    fn remove_dead(&mut self, configuration: &Configuration) {
+    /// Removes one of the members that are gone for good, or first stops a change that would leave too few others.
+    pub(in crate::event_sim) fn remove_dead(&mut self) {
+        let Some(configuration) = self.known_configuration() else { return };
         let exists = |id: usize| self.membership.exists(id);
         let gone = configuration
             .those(|member| member.intent != Intent::Dead && !exists(member.id.index()));
@@ -217,30 +212,6 @@ impl World<'_> {
         let are_enough = stay.iter().filter(|id| exists(**id)).count() > stay.len() / 2;
         let command = if are_enough { Command::Remove { node, dead: true } } else { Command::Stop };
         self.command(number, command.to_string(), 0);
-    }
-
-    /// Performs a rescue or a disaster recovery start, if the faults explain why no quorum votes.
-    fn restore_quorum(&mut self, configuration: &Configuration) {
-        // A node that has learned of its removal stops at every start, even if no other node knows of that.
-        let takes_part = |id: &usize| {
-            let runs = self.node(*id).is_some_and(|node| !node.is_removed());
-            self.membership.exists(*id) && (runs || self.membership.is_member(*id))
-        };
-        let (alive, gone): (Vec<usize>, Vec<usize>) =
-            hosts(configuration.those(|_| true)).into_iter().partition(takes_part);
-        let has_fired = |class: FaultClass| self.fired[class as usize] > 0;
-        if !(self.lost || has_fired(FaultClass::Death) || has_fired(FaultClass::ColdRestart)) {
-            return;
-        }
-        if gone.is_empty() {
-            for id in alive {
-                self.end_incarnation(id, true);
-                self.start_disaster(id);
-            }
-        } else if let Some(node) = alive.into_iter().cycle().nth(self.membership.commands.len()) {
-            let gone: Vec<String> = gone.iter().map(usize::to_string).collect();
-            self.command(node, format!("MEMBERS RESCUE {} ACCEPT-LOSS", gone.join(",")), 0);
-        }
     }
 
     fn incomplete(&self) -> Failure {
@@ -268,6 +239,7 @@ impl World<'_> {
         if let Some(OperatorCommand { line, reply, .. }) = self.membership.commands.last() {
             detail += &format!(" {line} -> {}", reply.trim_end());
         }
+        detail += &advice::describe(self);
         Failure::new(Kind::Liveness, "completion", &detail)
     }
 }
