@@ -114,3 +114,9 @@ fn the_members_serve_after_an_operator_has_accepted_damaged_checkpoints() {
         assert_eq!(run_case(&case, Simulator::Event, false).failure, None, "seed {seed}");
     }
 }
+
+/// The damage hits the first frame of node 0's checkpoint, and database 1 has keys.
+#[test]
+fn a_rescue_includes_a_member_that_has_lost_the_record_of_the_bootstrap() {
+    assert_eq!(failure(include_str!("regressions/rescue_after_a_forgotten_bootstrap.json")), None);
+}

@@ -256,7 +256,9 @@ impl Cluster {
             let stuck = if advice.last_kept().is_some() { TOO_MANY } else { stuck };
             return Advice::new(format!("{stuck}; a disaster recovery start is under way"));
         }
+        // A node whose damage has taken the record of the bootstrap can't begin a rescue.
         if advice.last_kept().is_some()
+            && self.is_bootstrapped()
             && blockers.iter().all(|(_, why)| *why == NotVoting::Damaged)
         {
             return advice.then("; to go on, run: ", Remedy::Rescue { dead: Vec::new() });

@@ -212,7 +212,10 @@ impl Node {
             self.drop_records_of(now, &removed);
         }
         removed.into_iter().for_each(|id| self.part_from(now, id));
-        let merges = configuration.stage == Stage::Rescued && self.cluster.is_bootstrapped();
+        // Damage may have taken the record of the bootstrap, and such a node must consent too.
+        let has_data = self.cluster.is_bootstrapped()
+            || self.cluster.status().reason() == Some(NotVoting::Damaged);
+        let merges = configuration.stage == Stage::Rescued && has_data;
         if merges {
             self.stop_voting(now, NotVoting::Requested);
         }
