@@ -1,32 +1,20 @@
 //! The operator of the final phase, who reads the status of the nodes and does what it advises.
 //!
 //! Besides the status, the operator knows only which machines are gone for good. Those that are merely down are not its
-//! to start: the faults and the core of the case decide that. So if the advice is wrong or missing, the cluster does not
-//! recover, and the run fails.
+//! to start: the faults and the core of the case decide that. So if the advice is wrong or missing, the cluster does
+//! not recover, and the run fails.
 
-use base::record::NodeId;
+use base::{members::Configuration, record::NodeId};
 use node::{Advice, Node, Remedy, own_status};
 use raft::Index;
 
 use super::World;
-use crate::{case::FaultClass, chance::Chance};
+use crate::case::FaultClass;
 
 /// The interval at which the operator reads the status.
 const LOOK_US: u64 = 500_000;
 /// A loss is accepted only when the status has advised that for this part of the time to settle.
 const PATIENCE_PART: u64 = 8;
-
-#[derive(Debug, Default)]
-pub(super) struct Operator {
-    next_look_us: u64,
-    next_removal_us: u64,
-    /// Since when the status has advised to accept a loss.
-    advised_since_us: Option<u64>,
-    /// How often a loss was accepted. Each time the operator follows another node.
-    accepted: usize,
-    /// Whether a rescue is chosen where the advice offers a restart too.
-    pub(super) prefers_rescue: bool,
-}
 
 /// A remedy that gives up writes, and the advice of which it is a part.
 struct LossyStep {
@@ -35,53 +23,59 @@ struct LossyStep {
     remedy: Remedy,
 }
 
-impl Operator {
-    pub(super) fn new(seed: u64) -> Self {
-        Self { prefers_rescue: Chance::new(seed, "operator", 0).percent(50), ..Self::default() }
+impl World<'_> {
+    /// Reads the status of all members if that is due, and takes a step that it advises.
+    pub(super) fn follow_advice(&mut self) {
+        let now_us = self.net.now_us;
+        if now_us < self.operator.next_look_us {
+            return;
+        }
+        self.operator.next_look_us = now_us + LOOK_US;
+        let all = read(self);
+        let advises_removal = |remedy: &Remedy| match remedy {
+            Remedy::RemoveDead(who) => who.ids.iter().any(|id| is_gone(self, *id)),
+            _ => false,
+        };
+        if now_us >= self.operator.next_removal_us
+            && all.iter().flat_map(|(_, advice)| advice.remedies()).any(advises_removal)
+            && let Some(configuration) = known_configuration(self).cloned()
+        {
+            self.operator.next_removal_us = now_us + self.case.config.reconnect_ms() * 1000;
+            self.remove_dead(&configuration);
+        }
+        let steps = all.into_iter().filter_map(|(node, advice)| lossy_step(self, node, advice));
+        let mut steps = Vec::from_iter(steps);
+        if steps.is_empty() || !may_need_operator(self) {
+            self.operator.advised_since_us = None;
+            return;
+        }
+        let operator = &mut self.operator;
+        let patience_us = self.case.config.settle_ms() / PATIENCE_PART * 1000;
+        if now_us >= *operator.advised_since_us.get_or_insert(now_us) + patience_us {
+            let step = steps.swap_remove(
+                (self.case.seed as usize % steps.len() + operator.accepted) % steps.len(),
+            );
+            (operator.advised_since_us, operator.accepted) = (None, operator.accepted + 1);
+            accept_loss(self, &step);
+        }
+    }
+
+    /// Describes the status of all members, for the message of a failure.
+    pub(super) fn describe_statuses(&self) -> String {
+        read(self).iter().map(|(node, advice)| format!("; n{node} says: {advice}")).collect()
     }
 }
 
-/// Reads the status of all members if that is due, and takes a step that it advises.
-pub(super) fn follow(world: &mut World<'_>) {
-    let now_us = world.net.now_us;
-    if now_us < world.operator.next_look_us {
-        return;
-    }
-    world.operator.next_look_us = now_us + LOOK_US;
-    let all = read(world);
-    let advises_removal = |remedy: &Remedy| matches!(remedy, Remedy::RemoveDead(who) if who.ids.iter().any(|id| is_gone(world, *id)));
-    if now_us >= world.operator.next_removal_us
-        && all.iter().flat_map(|(_, advice)| advice.remedies()).any(advises_removal)
-    {
-        world.operator.next_removal_us = now_us + world.case.config.reconnect_ms() * 1000;
-        world.remove_dead();
-    }
-    let steps = all.into_iter().filter_map(|(node, advice)| lossy_step(world, node, advice));
-    let mut steps = Vec::from_iter(steps);
-    if steps.is_empty() || !may_need_operator(world) {
-        world.operator.advised_since_us = None;
-        return;
-    }
-    let operator = &mut world.operator;
-    let patience_us = world.case.config.settle_ms() / PATIENCE_PART * 1000;
-    if now_us >= *operator.advised_since_us.get_or_insert(now_us) + patience_us {
-        let step = steps.swap_remove(
-            (world.case.seed as usize % steps.len() + operator.accepted) % steps.len(),
-        );
-        (operator.advised_since_us, operator.accepted) = (None, operator.accepted + 1);
-        accept_loss(world, &step);
-    }
-}
-
-/// Describes the status of all members, for the message of a failure.
-pub(super) fn describe(world: &World<'_>) -> String {
-    read(world).iter().map(|(node, advice)| format!("; n{node} says: {advice}")).collect()
+/// Returns the newest configuration that a running node has.
+fn known_configuration<'w>(world: &'w World<'_>) -> Option<&'w Configuration> {
+    let running = (0..world.hosts.len()).filter_map(|id| world.node(id));
+    running.map(Node::configuration).max_by_key(|configuration| configuration.epoch)
 }
 
 /// Returns the advice of each problem, with the node that has it. The operator asks the nodes in the newest list of
 /// members that a running node has.
 fn read(world: &World<'_>) -> Vec<(usize, Advice)> {
-    let Some(configuration) = world.known_configuration() else { return Vec::new() };
+    let Some(configuration) = known_configuration(world) else { return Vec::new() };
     let ids = configuration.members.iter().map(|member| member.id.index());
     let statuses = ids.filter_map(|id| Some((id, own_status(world.node(id)?, world.now(id)))));
     statuses

@@ -8,7 +8,7 @@ use super::backup::BackupClient;
 use super::{
     World,
     net::{Call, Caller, EndId, Event, Owner, Segment},
-    refusals::{check_listed_problems, explains_refusal},
+    refusals::{check_listed_problems, explains},
 };
 use crate::{
     case::{Dialect, FaultClass, Op, Step, Then, Torn},
@@ -17,6 +17,7 @@ use crate::{
     oracle::{DisasterLoss, wait},
     trace::EventKind,
 };
+use base::members::Stage;
 use node::LinkId;
 use std::{collections::VecDeque, ops::Range};
 
@@ -433,4 +434,19 @@ impl World<'_> {
             node.handle_freeze();
         }
     }
+}
+
+/// Whether the status of a node explains that it refuses a read, or else a write, in a strong database.
+pub(super) fn explains_refusal(world: &World<'_>, id: usize, is_read: bool) -> bool {
+    let Some(node) = world.node(id) else { return true };
+    // A real node gives up a link long before two round trips take as long as its requests may. Here the timeout of
+    // requests can be the shorter one.
+    let is_link_too_slow =
+        4 * world.net.added_latency_max_us() >= world.case.config.timing.request.0 * 1000;
+    // A node refuses its clients in the last stage of its removal. It shows that as the reason why it is not ready.
+    let members = node.members();
+    let is_leaving = members.configuration().stage == Stage::Joint && !members.own().stays();
+    is_link_too_slow
+        || is_leaving
+        || node.problem_names(world.now(id)).iter().any(|name| explains(name, is_read))
 }

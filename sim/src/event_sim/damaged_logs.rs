@@ -21,16 +21,6 @@ const CHECKPOINTS_PERCENT: u64 = 50;
 /// The first byte of a part of the strong databases that is a record of Raft.
 const RAFT: u8 = 1;
 
-/// What is known of the damage that has hit all members at once.
-#[derive(Debug, Default)]
-pub(super) struct Damage {
-    pub(super) has_happened: bool,
-    /// Whether it, or a loss right after it, may have destroyed all copies of an entry.
-    pub(super) is_fatal: bool,
-    /// Whether the members must recover from it without an operator.
-    pub(super) repairs_itself: bool,
-}
-
 /// What the intact frames of some disks hold.
 #[derive(Default, PartialEq, Eq)]
 struct Contents {

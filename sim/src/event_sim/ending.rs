@@ -1,7 +1,7 @@
 //! The final phase of a run: no more faults start, and only the nodes listed in the case's `core` stay up. Within a
 //! limited time they must serve every database, and all replicas must become identical.
 
-use super::{World, advice, like_redis, net::Event};
+use super::{World, like_redis, net::Event};
 use crate::{
     case::{FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Feature, Op, Step, search::SearchOp},
     chance::Chance,
@@ -112,7 +112,7 @@ impl World<'_> {
         loop {
             self.advance(COMPARE_MS)?;
             let waited_ms = self.net.now_us / 1000 - quiet_ms;
-            advice::follow(self);
+            self.follow_advice();
             let served = self.ask_again(&mut probes);
             let served = served && self.leftover().is_none();
             // The replicas must agree twice in a row, since messages may still have been in flight.
@@ -121,7 +121,7 @@ impl World<'_> {
                 (one, _) if waited_ms < settle_ms => agreed = one,
                 _ => {
                     let mut failure = self.overdue(&probes);
-                    failure.detail += &advice::describe(self);
+                    failure.detail += &self.describe_statuses();
                     return Err(failure.after(waited_ms));
                 }
             }

@@ -77,6 +77,7 @@ mod pubsub;
 mod pubsub_state;
 mod queue_state;
 mod queues;
+mod recovery_state;
 mod redis_replica;
 mod refusals;
 mod restored;
@@ -174,8 +175,8 @@ struct World<'c> {
     lost: bool,
     /// What databases 0 and 1 may have lost in a disaster recovery start.
     disaster_loss: DisasterLoss,
-    damage: damaged_logs::Damage,
-    operator: advice::Operator,
+    damage: recovery_state::Damage,
+    operator: recovery_state::Operator,
 }
 
 /// Runs a case without shards. With `events` the trace keeps its events, not only their hash.
@@ -257,8 +258,8 @@ impl<'c> World<'c> {
             disk_failure: None,
             lost: false,
             disaster_loss: DisasterLoss::default(),
-            damage: damaged_logs::Damage::default(),
-            operator: advice::Operator::new(case.seed),
+            damage: recovery_state::Damage::default(),
+            operator: recovery_state::Operator::new(case.seed),
         };
         world.net.recording = recording;
         world.begin();

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use base::{members::Stage, time::Now};
+use base::time::Now;
 use node::{Node, cluster_problems};
 
-use super::World;
 use crate::{
     history::{Entry, Outcome},
     oracle::{Failure, Kind},
@@ -86,22 +85,8 @@ impl ChangeRefusals {
     }
 }
 
-/// Whether the status of a node explains that it refuses a read, or else a write, in a strong database.
-pub(super) fn explains_refusal(world: &World<'_>, id: usize, is_read: bool) -> bool {
-    let Some(node) = world.node(id) else { return true };
-    // A real node gives up a link long before two round trips take as long as its requests may. Here the timeout of
-    // requests can be the shorter one.
-    let is_link_too_slow =
-        4 * world.net.added_latency_max_us() >= world.case.config.timing.request.0 * 1000;
-    // A node refuses its clients in the last stage of its removal. It shows that as the reason why it is not ready.
-    let members = node.members();
-    let is_leaving = members.configuration().stage == Stage::Joint && !members.own().stays();
-    is_link_too_slow
-        || is_leaving
-        || node.problem_names(world.now(id)).iter().any(|name| explains(name, is_read))
-}
-
-fn explains(problem: &str, is_read: bool) -> bool {
+/// Whether a node with this problem may refuse a read, or else a write, in a strong database.
+pub(super) fn explains(problem: &str, is_read: bool) -> bool {
     match problem {
         "catching_up" | "copy_incomplete" | "disk_stalled" | "displaced" | "leader_busy"
         | "member_stalled" | "memory_too_small" | "no_leader" | "no_majority" | "shard_behind"

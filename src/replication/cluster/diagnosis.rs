@@ -211,87 +211,89 @@ impl Cluster {
             }));
         }
         Some(if self.votes() || peers.iter().any(|peer| peer.votes) {
-            self.advise_voters(stuck)
+            advise_voters(self, stuck)
         } else {
-            self.advise_without_voters(&stuck)
+            advise_without_voters(self, &stuck)
         })
     }
+}
 
-    /// Says how to go on if all members are present, and too few of them still vote.
-    fn advise_voters(&self, stuck: String) -> Advice {
-        let (peers, own) = (&self.peers, self.status().reason());
-        let voting = if self.votes() {
-            vec![peers.me()]
-        } else {
-            peers.iter().filter(|peer| peer.votes).map(|peer| peer.id).collect()
-        };
-        let is_named = |id: &NodeId| voting.contains(id) != planted(Mutant::AdvisesWrongMembers);
-        let named = Who::of(&peers.members, peers.members.ids().filter(is_named));
-        let may_merge = peers.reasons(own).any(|(_, why)| why == NotVoting::Damaged)
-            && disaster::blockers(peers, own, true).is_empty();
-        let unless =
-            if may_merge { "they merge their logs within seconds; if not, and " } else { "" };
-        Advice::new(stuck)
+/// Says how to go on if all members are present, and too few of them still vote.
+fn advise_voters(cluster: &Cluster, stuck: String) -> Advice {
+    let (peers, own) = (&cluster.peers, cluster.status().reason());
+    let voting = if cluster.votes() {
+        vec![peers.me()]
+    } else {
+        peers.iter().filter(|peer| peer.votes).map(|peer| peer.id).collect()
+    };
+    let is_named = |id: &NodeId| voting.contains(id) != planted(Mutant::AdvisesWrongMembers);
+    let named = Who::of(&peers.members, peers.members.ids().filter(is_named));
+    let may_merge = peers.reasons(own).any(|(_, why)| why == NotVoting::Damaged)
+        && disaster::blockers(peers, own, true).is_empty();
+    let unless = if may_merge { "they merge their logs within seconds; if not, and " } else { "" };
+    Advice::new(stuck)
+        .then(
+            &format!("; {unless}if their directories are the right ones, "),
+            Remedy::ColdStart(named),
+        )
+        .note(" to go on from all disks, without the writes that none of them has")
+        .then(". This does the same without a restart: ", Remedy::Rescue { dead: Vec::new() })
+}
+
+/// Says how to go on if all members are present, and none of them votes.
+fn advise_without_voters(cluster: &Cluster, stuck: &str) -> Advice {
+    let advice = match &cluster.logs {
+        // Members with intact logs have given up their votes for a merge, so the number says nothing then.
+        Logs::Merging => {
+            return Advice::new(format!("{TOO_MANY}; they are merging their logs"));
+        }
+        Logs::Incomplete(missing) => Advice::new(TOO_MANY).announce(missing),
+        Logs::Complete | Logs::Unmerged => Advice::new(stuck),
+    };
+    let blockers = disaster::blockers(
+        &cluster.peers,
+        cluster.status().reason(),
+        cluster.logs == Logs::Complete,
+    );
+    if blockers.is_empty() {
+        let stuck = if advice.last_kept().is_some() { TOO_MANY } else { stuck };
+        return Advice::new(format!("{stuck}; a disaster recovery start is under way"));
+    }
+    // A node whose damage has taken the record of the bootstrap can't begin a rescue.
+    if advice.last_kept().is_some()
+        && cluster.is_bootstrapped()
+        && blockers.iter().all(|(_, why)| *why == NotVoting::Damaged)
+    {
+        return advice.then("; to go on, run: ", Remedy::Rescue { dead: Vec::new() });
+    }
+    let mut advice = advice.note("; a disaster recovery start waits: ");
+    for (at, (member, why)) in blockers.into_iter().enumerate() {
+        advice = advise_blocker(cluster, advice.note(if at == 0 { "" } else { "; " }), member, why);
+    }
+    advice
+}
+
+/// Says what to do about a member whose data keeps a disaster recovery start from beginning.
+fn advise_blocker(cluster: &Cluster, advice: Advice, member: NodeId, why: NotVoting) -> Advice {
+    let members = &cluster.peers.members;
+    let advice = advice.note(members.name(member));
+    match why {
+        NotVoting::Empty => {
+            let others = Who::of(members, members.ids().filter(|id| *id != member));
+            let cold_start = Remedy::ColdStart(others.called("the others"));
+            advice
+                .then(" has no data (is its directory the right one? if so, ", cold_start)
+                .note(")")
+        }
+        NotVoting::Restored => advice
+            .note(" has the data of a backup or an unfinished copy")
             .then(
-                &format!("; {unless}if their directories are the right ones, "),
-                Remedy::ColdStart(named),
+                " (to complete a restore, ",
+                Remedy::by_hand("move the files of the others aside"),
             )
-            .note(" to go on from all disks, without the writes that none of them has")
-            .then(". This does the same without a restart: ", Remedy::Rescue { dead: Vec::new() })
-    }
-
-    /// Says how to go on if all members are present, and none of them votes.
-    fn advise_without_voters(&self, stuck: &str) -> Advice {
-        let advice = match &self.logs {
-            // Members with intact logs have given up their votes for a merge, so the number says nothing then.
-            Logs::Merging => {
-                return Advice::new(format!("{TOO_MANY}; they are merging their logs"));
-            }
-            Logs::Incomplete(missing) => Advice::new(TOO_MANY).announce(missing),
-            Logs::Complete | Logs::Unmerged => Advice::new(stuck),
-        };
-        let blockers =
-            disaster::blockers(&self.peers, self.status().reason(), self.logs == Logs::Complete);
-        if blockers.is_empty() {
-            let stuck = if advice.last_kept().is_some() { TOO_MANY } else { stuck };
-            return Advice::new(format!("{stuck}; a disaster recovery start is under way"));
-        }
-        // A node whose damage has taken the record of the bootstrap can't begin a rescue.
-        if advice.last_kept().is_some()
-            && self.is_bootstrapped()
-            && blockers.iter().all(|(_, why)| *why == NotVoting::Damaged)
-        {
-            return advice.then("; to go on, run: ", Remedy::Rescue { dead: Vec::new() });
-        }
-        let mut advice = advice.note("; a disaster recovery start waits: ");
-        for (at, (member, why)) in blockers.into_iter().enumerate() {
-            advice = self.advise_blocker(advice.note(if at == 0 { "" } else { "; " }), member, why);
-        }
-        advice
-    }
-
-    /// Says what to do about a member whose data keeps a disaster recovery start from beginning.
-    fn advise_blocker(&self, advice: Advice, member: NodeId, why: NotVoting) -> Advice {
-        let members = &self.peers.members;
-        let advice = advice.note(members.name(member));
-        match why {
-            NotVoting::Empty => {
-                let others = Who::of(members, members.ids().filter(|id| *id != member));
-                let cold_start = Remedy::ColdStart(others.called("the others"));
-                advice
-                    .then(" has no data (is its directory the right one? if so, ", cold_start)
-                    .note(")")
-            }
-            NotVoting::Restored => advice
-                .note(" has the data of a backup or an unfinished copy")
-                .then(
-                    " (to complete a restore, ",
-                    Remedy::by_hand("move the files of the others aside"),
-                )
-                .note("; --cold-start on those goes on from their data instead)"),
-            _ => advice
-                .then(" was repaired (", Remedy::ColdStart(Who::of(members, [member]).called("it")))
-                .note(" to go on without what it lost)"),
-        }
+            .note("; --cold-start on those goes on from their data instead)"),
+        _ => advice
+            .then(" was repaired (", Remedy::ColdStart(Who::of(members, [member]).called("it")))
+            .note(" to go on without what it lost)"),
     }
 }

@@ -10,7 +10,7 @@ pub(super) type Found = BTreeMap<String, usize>;
 pub(super) const MANY_METHODS: &[(&str, usize)] = &[
     ("sim/harness/cluster: Cluster", 80),
     ("sim/src/case: Case", 64),
-    ("sim/src/event_sim: World", 343),
+    ("sim/src/event_sim: World", 342),
     ("src/redis/data/tx/access: Tx", 136),
     ("src/redis/data/tx/requests: Requests", 53),
     ("src/redis/store/strong/keys: Keys", 51),
@@ -34,7 +34,7 @@ pub(super) const MANY_FIELDS: &[(&str, usize)] = &[
     ("sim/src/case/config: Config", 30),
     ("sim/src/event_sim/disk: Drive", 34),
     ("sim/src/event_sim/host: Host", 44),
-    ("sim/src/event_sim: World", 54),
+    ("sim/src/event_sim: World", 52),
     ("sim/src/main: Flags", 32),
     ("src/base/limits: Limits", 39),
     ("src/replication/strong/client/session: Session", 26),

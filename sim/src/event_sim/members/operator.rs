@@ -12,10 +12,11 @@ use super::hosts;
 use crate::{
     case::Command,
     event_sim::{
-        World, advice,
+        World,
+        client::explains_refusal,
         ending::COMPARE_MS,
         net::{EndId, Event, Segment},
-        refusals::{ChangeRefusals, explains_refusal},
+        refusals::ChangeRefusals,
         stop::Phase,
     },
     oracle::{Failure, Kind},
@@ -86,7 +87,7 @@ impl World<'_> {
             }
             self.net.close(end);
             command.attempt = None;
-            self.check_refused_change(index);
+            check_reply(self, index);
         }
         let command = &mut self.membership.commands[index];
         if command.reply == "OK\n" || now_us > command.until_us {
@@ -108,15 +109,6 @@ impl World<'_> {
         self.open(node, there, Origin::Accepted(Addresses::UNKNOWN));
     }
 
-    /// Checks the reply that a command has just got.
-    fn check_refused_change(&mut self, index: usize) {
-        let id = self.membership.commands[index].node - 1;
-        let is_explained = explains_refusal(self, id, false);
-        let OperatorCommand { line, reply, refusals, .. } = &mut self.membership.commands[index];
-        let judged = refusals.check(self.net.now_us, id, (line, reply), is_explained);
-        self.note_claim(judged);
-    }
-
     /// Waits until all members have a configuration that needs no further step. Returns the members.
     pub(in crate::event_sim) fn complete_changes(&mut self) -> Result<Vec<usize>, Failure> {
         let (quiet_ms, settle_ms) = (self.net.now_us / 1000, self.case.settle_ms());
@@ -135,19 +127,13 @@ impl World<'_> {
                 return Err(self.incomplete().after(now_ms - quiet_ms));
             }
             if is_idle {
-                advice::follow(self);
+                self.follow_advice();
             }
             if is_idle && now_ms > answered_ms + pause_ms {
                 answered_ms = now_ms;
                 self.answer_seeds();
             }
         }
-    }
-
-    /// Returns the newest configuration that a running node has.
-    pub(in crate::event_sim) fn known_configuration(&self) -> Option<&Configuration> {
-        let running = (0..self.hosts.len()).filter_map(|id| self.node(id));
-        running.map(Node::configuration).max_by_key(|configuration| configuration.epoch)
     }
 
     /// Gives the newest configuration to nodes that have moved and are behind. Such a node was started with `--join`
@@ -201,8 +187,7 @@ impl World<'_> {
     }
 
     /// Removes one of the members that are gone for good, or first stops a change that would leave too few others.
-    pub(in crate::event_sim) fn remove_dead(&mut self) {
-        let Some(configuration) = self.known_configuration() else { return };
+    pub(in crate::event_sim) fn remove_dead(&mut self, configuration: &Configuration) {
         let exists = |id: usize| self.membership.exists(id);
         let gone = configuration
             .those(|member| member.intent != Intent::Dead && !exists(member.id.index()));
@@ -239,7 +224,16 @@ impl World<'_> {
         if let Some(OperatorCommand { line, reply, .. }) = self.membership.commands.last() {
             detail += &format!(" {line} -> {}", reply.trim_end());
         }
-        detail += &advice::describe(self);
+        detail += &self.describe_statuses();
         Failure::new(Kind::Liveness, "completion", &detail)
     }
+}
+
+/// Checks the reply that a command has just got.
+fn check_reply(world: &mut World<'_>, index: usize) {
+    let id = world.membership.commands[index].node - 1;
+    let is_explained = explains_refusal(world, id, false);
+    let OperatorCommand { line, reply, refusals, .. } = &mut world.membership.commands[index];
+    let judged = refusals.check(world.net.now_us, id, (line, reply), is_explained);
+    world.note_claim(judged);
 }

@@ -180,24 +180,9 @@ impl Report<'_> {
         );
         let down = self.assignment.shards.iter().filter(is_down);
         let is_unexplained = down.clone().next().is_none() && behind.is_empty();
-        let down = down.filter(|shard| is_for_list || shard.id != self.me).map(|shard| {
-            let (id, members) = (shard.id, self.members(shard).join(", "));
-            let down = Advice::new(format!("shard {id} {NO_LEADER}"));
-            let advice = match self
-                .shard_links
-                .get(&id)
-                .and_then(|shard_link| shard_link.refusal.as_ref())
-            {
-                Some(why) => down.then(
-                    &format!("; TLS with a member of shard {id} fails: "),
-                    Remedy::by_hand(why.to_string()),
-                ),
-                None => down
-                    .advise(Remedy::by_hand(format!("start its members ({members})")))
-                    .or(Remedy::CheckNetwork),
-            };
-            (Kind::ShardDown, advice)
-        });
+        let down = down
+            .filter(|shard| is_for_list || shard.id != self.me)
+            .map(|shard| self.down_problem(shard));
         let obstacles = self.assignment.shards.iter().filter_map(|shard| self.obstacle(shard.id));
         let mut stuck = Vec::from_iter(
             obstacles.filter(|_| self.pace.is_some() && !self.assignment.is_stopped),
@@ -239,6 +224,22 @@ impl Report<'_> {
             .chain(members)
             .take(PROBLEMS_MAX)
             .collect()
+    }
+
+    fn down_problem(&self, shard: &Shard) -> (Kind, Advice) {
+        let (id, members) = (shard.id, self.members(shard).join(", "));
+        let down = Advice::new(format!("shard {id} {NO_LEADER}"));
+        let advice =
+            match self.shard_links.get(&id).and_then(|shard_link| shard_link.refusal.as_ref()) {
+                Some(why) => down.then(
+                    &format!("; TLS with a member of shard {id} fails: "),
+                    Remedy::by_hand(why.to_string()),
+                ),
+                None => down
+                    .advise(Remedy::by_hand(format!("start its members ({members})")))
+                    .or(Remedy::CheckNetwork),
+            };
+        (Kind::ShardDown, advice)
     }
 
     /// Describes why a shard can't move its slots away.
