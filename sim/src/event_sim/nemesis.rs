@@ -63,7 +63,7 @@ impl World<'_> {
         }
         self.hosts[node].log_end_unknown &=
             !matches!(hook, Hook::DisasterStartEnded | Hook::Recovered);
-        if has_formed_anew {
+        if has_formed_anew && self.raft_log(node).last_kept.is_none() {
             self.raft_log(node).forget_all();
         }
         self.note_claim(self.check_informed(node, hook));

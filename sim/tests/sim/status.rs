@@ -1,6 +1,9 @@
 //! Tests the oracle for a node that keeps refusing its clients.
 
-use base::probe::{Hook, Mutant, plant};
+use base::{
+    probe::{Hook, Mutant, plant},
+    time::Millis,
+};
 use raft::Term;
 use sim::{
     case::{Case, Fault, FaultKind, Op, Step, When},
@@ -53,7 +56,6 @@ fn a_node_that_says_that_it_is_ready_must_serve() {
     let mut case = counting_case(3000, [2000]);
     // With these numbers the final requests are too far apart to count as one series of refusals.
     (case.config.core, case.config.clients, case.config.slots) = (vec![0], 60, 256);
-    case.workload.steps.clear();
     let found = oracle_with(&case, Some(Mutant::HidesMissingMajority));
     assert_eq!((found, oracle_with(&case, None)), (Some("service"), None));
 }
@@ -87,6 +89,8 @@ fn the_status_must_name_the_right_members_for_a_cold_start() {
 fn slow_nodes_with_different_priorities_may_transfer_the_leadership_but_hold_no_other_election() {
     let mut case = counting_case(9000, [2000]);
     case.faults = vec![fault(8000, 500, FaultKind::Busy { node: 0 })];
+    (case.config.timing.request, case.config.timing.progress) = (Millis(30_000), Millis(30_000));
+    assert_eq!(case.slowed_from_ms(), Some(8000));
     let mut is_accepted = |priorities: [i32; 3], transferred: u64| {
         case.config.priorities = priorities.into();
         let terms =

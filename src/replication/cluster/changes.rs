@@ -241,7 +241,7 @@ impl Cluster {
         progress: &Progress,
     ) -> Result<Option<Configuration>, Objection> {
         if let Some(why) = self.fence_reason() {
-            return Err(Objection::Refused(why.to_string()));
+            return Err(Objection::Refused(why.to_owned()));
         }
         let members = &self.peers.members;
         let (reached, count, needed) = self.peers.quorums.tally(self.voting());

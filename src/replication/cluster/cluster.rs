@@ -702,7 +702,13 @@ impl Cluster {
 
     /// If this node is displaced, returns why it serves no data and what the operator should do.
     #[must_use]
-    pub fn fence_reason(&self) -> Option<&Advice> {
+    pub fn fence_reason(&self) -> Option<&str> {
+        self.fence_advice().map(Advice::text)
+    }
+
+    /// Like [`Cluster::fence_reason`], with the remedies.
+    #[must_use]
+    pub fn fence_advice(&self) -> Option<&Advice> {
         self.identity.fence_reason(&self.peers, self.is_bootstrapped())
     }
 

@@ -120,11 +120,8 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
     };
     let last_kept = match merged {
         Merged::Gap { last, end, .. } => {
-            if planted(Mutant::UnderstatesLoss) {
-                end.0
-            } else {
-                last.0
-            }
+            let kept = if planted(Mutant::UnderstatesLoss) { end } else { last };
+            kept.0
         }
         Merged::UnknownEnd { last, .. } => last.0,
         Merged::Complete | Merged::OnlyLog => u64::MAX,

@@ -445,7 +445,7 @@ impl Node {
     /// If this node is displaced, returns why it serves no data and what the operator should do.
     #[must_use]
     pub fn fence_reason(&self) -> Option<&str> {
-        self.cluster.fence_reason().map(cluster::Advice::text)
+        self.cluster.fence_reason()
     }
 
     #[must_use]

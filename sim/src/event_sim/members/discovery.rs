@@ -167,7 +167,9 @@ impl World<'_> {
                 "n{id} votes without a rescue, after most disks were lost"
             )));
         }
-        self.operator.prefers_rescue = true;
+        // The operator has waited long enough.
+        (self.operator.prefers_rescue, self.operator.advised_since_us) = (true, Some(0));
+        self.operator.next_look_us = 0;
         self.complete_changes().map(drop)
     }
 }

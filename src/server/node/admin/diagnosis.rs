@@ -48,7 +48,7 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     if planted(Mutant::HidesProblems) {
         return Vec::new();
     }
-    let fenced = node.cluster.fence_reason().map(|advice| (Kind::Displaced, advice.clone()));
+    let fenced = node.cluster.fence_advice().map(|advice| (Kind::Displaced, advice.clone()));
     let stuck = fenced.or_else(|| obstacle_problem(node));
     // A node that is too small has no links, and the advice for what follows from that would mislead.
     let is_apart = node.capacity.budget.members.is_too_small();
