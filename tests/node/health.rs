@@ -94,8 +94,8 @@ fn an_election_that_needs_a_lost_member_names_the_rescue_without_it() {
     cluster.advance(Millis(10_000));
     let (status, port) = (three.ask(0, "STATUS"), 9000 + lost);
     let advice = format!(
-        "needs all members; start localhost:{port}, or go on without what is lost for good: quorate members rescue \
-         --dead ID"
+        "needs all members; start localhost:{port}. If what is down is gone for good, give up the writes that only it \
+         has: quorate members rescue --dead {lost}"
     );
     assert!(status.contains(&advice), "{status}");
 }
