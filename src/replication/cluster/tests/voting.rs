@@ -315,7 +315,7 @@ fn an_intact_member_joins_a_repair_that_begins_once_the_logs_are_complete() {
     three.connect_all();
     assert!(three.members[0].cluster.blocks_repair());
     three.members[0].cluster.handle_own_loss(NotVoting::Intact, BATCH);
-    let missing = crate::Missing { text: "entry 7".to_owned(), last_kept: 6 };
+    let missing = quorate_cluster::Missing { text: "entry 7".to_owned(), last_kept: 6 };
     for logs in [Logs::Merging, Logs::Incomplete(missing), Logs::Complete] {
         three.members[0].cluster.set_logs(logs.clone());
         three.connect_all();
