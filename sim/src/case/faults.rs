@@ -128,6 +128,12 @@ pub enum FaultKind {
         node: usize,
         command: Command,
     },
+    /// One process or all are killed, and bits flip in any of their files. No copy is spared.
+    DamagedFiles {
+        only: Option<usize>,
+        /// Whether the disks have no room for the files that a repair sets aside.
+        has_small_disks: bool,
+    },
     /// All processes are killed, and bits flip in the files of most of them.
     DamagedLogs {
         /// Whether all copies of some entry may be hit. If not, the cluster must recover without an operator.
@@ -517,6 +523,7 @@ impl FaultKind {
             Self::Absence { runs: false, .. }
                 | Self::Blackout
                 | Self::ColdRestart { .. }
+                | Self::DamagedFiles { .. }
                 | Self::DamagedLogs { .. }
                 | Self::Death { .. }
                 | Self::FatalRequest { freezes: false, .. }
@@ -554,6 +561,7 @@ impl FaultKind {
             | Self::ClocksSet { .. }
             | Self::DamagedLogs { .. }
             | Self::SlowReader { .. } => Vec::new(),
+            Self::DamagedFiles { only, .. } => only.iter_mut().collect(),
             Self::Absence { node, .. }
             | Self::BitRot { node, .. }
             | Self::BrokenLinks { node }
@@ -601,7 +609,9 @@ impl FaultKind {
     pub const fn class(self) -> FaultClass {
         match self {
             Self::Absence { .. } => FaultClass::Absence,
-            Self::BitRot { .. } | Self::DamagedLogs { .. } => FaultClass::BitRot,
+            Self::BitRot { .. } | Self::DamagedFiles { .. } | Self::DamagedLogs { .. } => {
+                FaultClass::BitRot
+            }
             Self::Blackout => FaultClass::Blackout,
             Self::BrokenLinks { .. } => FaultClass::BrokenLinks,
             Self::Busy { .. } => FaultClass::Busy,
@@ -733,7 +743,8 @@ impl FaultKind {
             Self::ClocksSet { by_ms } => format!("all wall clocks jump by {by_ms} ms"),
             Self::Clone { node, .. } => format!("a clone of n{node} runs"),
             Self::ColdRestart { node } => format!("n{node} is restarted with --cold-start"),
-            Self::DamagedLogs { .. } => {
+            Self::DamagedFiles { only: Some(node), .. } => format!("n{node} restarts with damage"),
+            Self::DamagedFiles { .. } | Self::DamagedLogs { .. } => {
                 "all nodes are killed, and their logs are damaged".to_owned()
             }
             Self::Death { node, .. } => format!("n{node} is gone for good"),

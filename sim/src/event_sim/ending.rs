@@ -112,12 +112,16 @@ impl World<'_> {
         loop {
             self.advance(COMPARE_MS)?;
             let waited_ms = self.net.now_us / 1000 - quiet_ms;
+            self.measure_disks(true);
             self.follow_advice();
             let served = self.ask_again(&mut probes);
             let served = served && self.leftover().is_none();
             // The replicas must agree twice in a row, since messages may still have been in flight.
             match (served && self.agrees(&core) && self.agrees_on_users(), agreed) {
-                (true, true) => return Ok(waited_ms),
+                (true, true) => {
+                    self.measure_disks(false);
+                    return Ok(waited_ms);
+                }
                 (one, _) if waited_ms < settle_ms => agreed = one,
                 _ => {
                     let mut failure = self.overdue(&probes);

@@ -55,6 +55,7 @@ mod claims;
 mod client;
 mod costly;
 mod damage;
+mod damaged_files;
 mod damaged_logs;
 mod disk;
 mod disk_view;

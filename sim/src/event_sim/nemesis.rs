@@ -1,7 +1,7 @@
 //! The nemesis: starts faults at their time or at a hook, and ends them.
 
 use super::{
-    World, damaged_logs,
+    World, damaged_files, damaged_logs,
     ending::votes_everywhere,
     host::Host,
     net::{EndId, Event, Owner},
@@ -123,6 +123,13 @@ impl World<'_> {
             }
             FaultKind::Command { node, command } => {
                 self.command(node, command.to_string(), self.case.faults[index].for_ms)
+            }
+            FaultKind::DamagedFiles { only, has_small_disks } => {
+                self.damage.has_small_disks |= has_small_disks;
+                match only {
+                    Some(node) => damaged_files::damage_one(self, node),
+                    None => damaged_files::damage_all(self),
+                }
             }
             FaultKind::DamagedLogs { is_fatal } => self.damage_logs(is_fatal),
             FaultKind::Death { node, fatal } => self.die(node, fatal),
@@ -285,6 +292,7 @@ impl World<'_> {
         match kind {
             FaultKind::Absence { node, runs: false }
             | FaultKind::ColdRestart { node }
+            | FaultKind::DamagedFiles { only: Some(node), .. }
             | FaultKind::ForeignDirectory { node, .. }
             | FaultKind::Kill { node }
             | FaultKind::Move { node }
@@ -292,7 +300,9 @@ impl World<'_> {
             | FaultKind::Stop { node }
             | FaultKind::Wipe { node } => self.come_up(node),
             FaultKind::BitRot { node, is_scrubbed: true } => self.scrub(node),
-            FaultKind::Blackout | FaultKind::DamagedLogs { .. } => {
+            FaultKind::Blackout
+            | FaultKind::DamagedFiles { only: None, .. }
+            | FaultKind::DamagedLogs { .. } => {
                 (0..self.hosts.len()).for_each(|node| self.come_up(node))
             }
             FaultKind::Busy { node } | FaultKind::BusyAgain { node } => {
@@ -380,10 +390,14 @@ impl World<'_> {
             damaged_logs::damage_some_copies(&mut drives, &mut chance);
         }
         let stops_voters = |fault: &Fault| {
-            use FaultKind::{BitRot, ColdRestart, DiskFull, Misdirected};
+            use FaultKind::{BitRot, ColdRestart, DamagedFiles, DiskFull, Misdirected};
             matches!(
                 fault.kind,
-                BitRot { .. } | ColdRestart { .. } | DiskFull { .. } | Misdirected { .. }
+                BitRot { .. }
+                    | ColdRestart { .. }
+                    | DamagedFiles { .. }
+                    | DiskFull { .. }
+                    | Misdirected { .. }
             )
         };
         self.damage.repairs_itself = !needs_operator && !self.case.faults.iter().any(stops_voters);
@@ -425,7 +439,7 @@ impl World<'_> {
     /// Whether this disk may be damaged now: no other disk is damaged, and the nodes that lack data, including this
     /// one, are less than a majority. The disk of a single node may always be damaged; then no data is expected to
     /// survive.
-    fn may_harm(&self, node: usize) -> bool {
+    pub(super) fn may_harm(&self, node: usize) -> bool {
         let votes = |host: &Host| host.node.as_ref().is_some_and(|node| node.votes());
         if !self.case.config.restored.is_empty() && !self.hosts.iter().any(votes) {
             // This disk may have the only copy of the restored data.

@@ -10,6 +10,10 @@ pub(super) struct Damage {
     pub(super) is_fatal: bool,
     /// Whether the members must recover from it without an operator.
     pub(super) repairs_itself: bool,
+    /// Whether the disks have no room to spare in the final phase.
+    pub(super) has_small_disks: bool,
+    /// When the nodes were last told of that.
+    pub(super) measured_us: u64,
 }
 
 #[derive(Debug, Default)]

@@ -10,7 +10,7 @@ pub(super) type Found = BTreeMap<String, usize>;
 pub(super) const MANY_METHODS: &[(&str, usize)] = &[
     ("sim/harness/cluster: Cluster", 80),
     ("sim/src/case: Case", 64),
-    ("sim/src/event_sim: World", 342),
+    ("sim/src/event_sim: World", 343),
     ("src/redis/data/tx/access: Tx", 136),
     ("src/redis/data/tx/requests: Requests", 53),
     ("src/redis/store/strong/keys: Keys", 51),

@@ -128,6 +128,7 @@ impl Draft {
             late_writes::add(case, features);
             runaway::add(case);
             damaged_logs::add(case);
+            damaged_logs::add_to_any_files(case);
         }
     }
 }

@@ -183,7 +183,8 @@ impl World<'_> {
         }
         let Machine { address, has_moved, .. } = self.membership.machines[id].clone();
         let own = address?;
-        if let Some(home) = Home::read(&mut self.hosts[id].drive.copy()) {
+        let disk = &mut self.hosts[id].drive.copy();
+        if let Some(home) = Home::read(disk).or_else(|| log::home_of_files(disk)) {
             let Some(mut members) = Members::of(home.last_configuration()?, me) else {
                 self.scrap(id);
                 return None;
@@ -198,6 +199,18 @@ impl World<'_> {
         }
         if !self.membership.is_member(id) {
             self.scrap(id);
+            return None;
+        }
+        // The only founder is still started as on its first day, without peers and without `--join`.
+        let is_unaware =
+            id == 0 && first.members.len() == 1 && !has_moved && !self.case.config.has_discovery;
+        if is_unaware
+            && self.hosts[id].drive.is_harmed()
+            && !self.membership.configurations.newest().is_first()
+        {
+            self.disk_failure.get_or_insert_with(|| {
+                "n0 does not find its peers in its damaged files".to_owned()
+            });
             return None;
         }
         if self.case.config.has_discovery && !has_moved {

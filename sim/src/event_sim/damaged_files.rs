@@ -1,0 +1,114 @@
+//! Flips bits in any files of one member or of all, without sparing a copy, and lets the disks be small.
+
+use log::Disk as _;
+use node::{Fullness, Measured, Space};
+
+use super::{World, damage::data, disk::Drive};
+use crate::{case::FaultClass, chance::Chance};
+
+const IDENTITY: &str = "identity";
+/// Choices for the number of flips at a member, if all are hit.
+const FLIPS: [usize; 6] = [0, 1, 1, 1, 1, 3];
+/// The size that a small disk reports.
+const DISK_SIZE: u64 = 1 << 20;
+/// The bytes that a small disk has for the writes between two measurements.
+const SPARE_BYTES: u64 = 64 * 1024;
+const MEASURE_US: u64 = 1_000_000;
+
+/// Kills a member, and flips one bit in its files if the others have all data.
+pub(super) fn damage_one(world: &mut World<'_>, id: usize) {
+    let may_lose = world.may_lose(id) && world.may_harm(id);
+    world.go_down(id, true);
+    let mut chance = world.disk_chance(id);
+    let target = chance.pick(&[Target::Any, Target::Checkpoint, Target::Identity]);
+    if may_lose && flip(&mut world.hosts[id].drive, target, &mut chance) {
+        world.damage.repairs_itself |= world.case.faults.len() == 1;
+    } else {
+        world.fired[FaultClass::BitRot as usize] -= 1;
+    }
+}
+
+/// Kills all members, and flips bits in their files unless some data is lost already. From then on the log must keep
+/// every committed entry, until something else is lost or the operator accepts a loss.
+pub(super) fn damage_all(world: &mut World<'_>) {
+    let is_sound = !world.lost && (0..world.hosts.len()).all(|id| world.is_intact(id));
+    (0..world.hosts.len()).for_each(|id| world.go_down(id, true));
+    if !is_sound {
+        world.fired[FaultClass::BitRot as usize] -= 1;
+        return;
+    }
+    let mut chance = world.disk_chance(0);
+    let targets: &[Target] = chance.pick(&[
+        &[Target::Checkpoint][..],
+        &[Target::Any, Target::Any, Target::Checkpoint, Target::Identity],
+    ]);
+    for host in &mut world.hosts {
+        for _ in 0..chance.pick(&FLIPS) {
+            flip(&mut host.drive, chance.pick(targets), &mut chance);
+        }
+    }
+    (world.damage.has_happened, world.damage.is_fatal) = (true, true);
+    world.raft_log(0).last_kept = Some(raft::Index(u64::MAX));
+}
+
+impl World<'_> {
+    /// If the disks are small, tells each node that its disk has just the room that the data need. A file that a
+    /// repair has set aside takes all of that room. Without `is_small`, tells the nodes that the room is ample again.
+    pub(super) fn measure_disks(&mut self, is_small: bool) {
+        let (damage, now_us) = (&mut self.damage, self.net.now_us);
+        if !damage.has_small_disks || (is_small && now_us < damage.measured_us + MEASURE_US) {
+            return;
+        }
+        damage.measured_us = now_us;
+        let wanted = self.members().map(|(_, node)| node.disk_room_wanted()).max().unwrap_or(0);
+        for id in 0..self.hosts.len() {
+            let (now, host) = (self.now(id), &mut self.hosts[id]);
+            let is_still = host.is_still();
+            let Some(node) = host.node.as_mut().filter(|_| !is_still) else { continue };
+            if is_small {
+                give_up_damaged(&mut host.drive);
+            }
+            let room = if has_set_aside(&mut host.drive) { 0 } else { wanted + SPARE_BYTES };
+            let free = Space::reserve(DISK_SIZE) + room;
+            let space =
+                Space { fullness: Fullness::Fine, bytes: is_small.then_some((free, DISK_SIZE)) };
+            node.handle_measured(now, Measured { space, ..Measured::default() });
+            self.turn(id);
+        }
+    }
+}
+
+/// Removes the files that a node gives up when it is short of room. If that fails, the next measurement tries again.
+fn give_up_damaged(drive: &mut Drive) {
+    for name in log::damaged::expendable(&mut drive.medium).unwrap_or_default() {
+        let _ = drive.medium.remove(&name);
+    }
+}
+
+fn has_set_aside(drive: &mut Drive) -> bool {
+    drive.medium.names().unwrap_or_default().iter().any(|name| name.contains(".damaged-"))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Target {
+    /// A segment or a checkpoint.
+    Any,
+    /// The newest checkpoint, or else a segment.
+    Checkpoint,
+    Identity,
+}
+
+/// Flips a bit that was synced. Returns false if there is none.
+fn flip(drive: &mut Drive, target: Target, chance: &mut Chance) -> bool {
+    let name = match target {
+        Target::Any => None,
+        Target::Checkpoint => {
+            data(&drive.medium).into_iter().filter(|name| name.starts_with("checkpoint-")).max()
+        }
+        Target::Identity => Some(IDENTITY.to_owned()),
+    };
+    let size = name.as_ref().and_then(|name| drive.medium.bytes(name)).map_or(0, <[u8]>::len);
+    let Some(name) = name.filter(|_| size > 0) else { return drive.rot(chance) };
+    drive.rot_at(&name, chance.below(8 * size as u64) as usize);
+    true
+}
