@@ -163,6 +163,9 @@ fn a_source_that_returns_without_its_data_replaces_neither_keys_nor_users() {
     source.start_all();
     send(&source, "SET k new");
     wait_until("the refusal", || standby.process(0).logged().contains("quorate demote"));
+    let log = standby.process(0).logged();
+    let advice = log.split("`quorate ").nth(1).expect("there is advice");
+    assert!(advice.starts_with("promote --force`"), "{advice}");
     run(&["promote", &address(&standby, 0)], 1, "--force");
     assert_eq!(standby.client(0).ask("GET k"), "old");
     send(&standby, "AUTH shop s");

@@ -2,6 +2,11 @@
 
 use tool::Failure;
 
+/// The choices of a standby whose source has lost data. Neither leaves both open.
+pub(super) const KEEP_STANDBY: &str = "run `quorate promote --force` to keep the copy, take writes and fence the \
+    source, which alone has the writes that it took since. Or run `quorate demote`, which discards the copy for the \
+    source's data";
+
 #[derive(Debug)]
 pub(crate) enum Halt {
     /// The source did something that can't be applied exactly, but a new snapshot will contain its effect.
@@ -28,9 +33,8 @@ impl Halt {
     /// Refuses a source whose data does not continue the target's copy.
     pub(super) fn needs_consent(why: &str) -> Self {
         Self::refused(format!(
-            "{why}. The source may have lost its data, and a new copy would delete that here too. To keep it and \
-             take writes, run `quorate promote --detach`. For a standby, `quorate promote --force` also fences the \
-             source, and `quorate demote` accepts the new copy"
+            "{why}. The source may have lost its data, and a new copy would delete that here too. At a standby, \
+             {KEEP_STANDBY}. At the target of an import, `quorate promote --detach` keeps the copy and takes writes"
         ))
     }
 

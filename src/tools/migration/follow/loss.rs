@@ -6,6 +6,7 @@ use tool::{Failure, output::keys};
 
 use super::{
     copy::Loaded,
+    halt::KEEP_STANDBY,
     selection::Selection,
     source::Primary,
     status::{self, ShardStatus},
@@ -102,9 +103,13 @@ pub(super) fn check(
     } else {
         " in an incomplete copy"
     };
+    let advice = match shards[0].standby_source() {
+        Some(_) => format!("So {KEEP_STANDBY}"),
+        None => "To keep it and take writes, run `quorate promote --detach`".to_owned(),
+    };
     Err(Failure::Refused(format!(
         "{} has {}{copy}. The source shows {shown}, so it may have lost its data, and a new copy would delete \
-         that here too. To keep it and take writes, run `quorate promote --detach`",
+         that here too. {advice}",
         target.nodes.addresses,
         keys(here)
     )))

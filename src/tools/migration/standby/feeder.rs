@@ -96,9 +96,14 @@ impl Feeder<'_> {
         if shards[0].positions.is_empty()
             && at_source.iter().any(|it| it.standby_source().is_some())
         {
+            let advice = if at_source.iter().all(ShardStatus::has_complete_copy) {
+                "If it has the copy of what this cluster has lost, run `quorate promote --force` on it. If its own \
+                 source is open, follow that one"
+            } else {
+                "If both clusters were started with standby-of, run `quorate promote --detach --force` on one"
+            };
             return Err(Failure::Remote(format!(
-                "{} is a standby itself. Repeat its `quorate promote` if that was interrupted. If both clusters were \
-                 started with standby-of, run `quorate promote --detach --force` on one",
+                "{} is a standby itself. Repeat its `quorate promote` if that was interrupted. {advice}",
                 node.address
             )));
         }

@@ -131,7 +131,8 @@ impl Promote {
             return Ok(());
         }
         let text = format!(
-            "{} is no standby, and both it and {} take writes. Run `quorate demote` on the one that is outdated",
+            "{} is no standby, and both it and {} take writes. Run `quorate demote` on the one that is outdated, \
+             which discards the writes that only that one has",
             self.nodes, node.address
         );
         if !self.force {
@@ -253,7 +254,8 @@ impl Promote {
         let is_own = |address: &str| own.split([',', '/']).any(|it| it == address);
         match shards.iter().find_map(ShardStatus::standby_source) {
             Some(other) if !other.split(',').any(is_own) => Err(Failure::Refused(format!(
-                "{source} has become a standby of {}; use `quorate demote` to make {} follow that cluster",
+                "{source} has become a standby of {}; use `quorate demote` to replace the data of {} by a copy of that \
+                 cluster",
                 escape_controls(other),
                 self.nodes
             ))),
@@ -356,8 +358,8 @@ impl Promote {
         let rest = match outcome {
             Outcome::Detached => "it is independent of any other cluster".to_owned(),
             Outcome::Forced(age) => format!(
-                "its copy was {}\nIt fences {source} as soon as it reaches it. Then run this there:\n  \
-                 quorate demote {source} --standby-of {}",
+                "its copy was {}\nIt fences {source} as soon as it reaches it. Then run this there, which \
+                 discards the writes that only {source} has:\n  quorate demote {source} --standby-of {}",
                 describe(*age),
                 own_addresses(&self.nodes, own, &Target::parse(&source)?)?[0]
             ),
