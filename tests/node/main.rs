@@ -26,6 +26,7 @@ mod full_log;
 mod full_node;
 mod full_queues;
 mod full_shards;
+mod groups;
 mod health;
 mod hot_keys;
 mod index_limits;

@@ -29,6 +29,12 @@ found_by! {
         LeadsWhenFull => nor_do_those_of_a_member_that_has_let_the_write_pass,
         ImportsWhenFull => it_takes_no_other_slots_until_it_has_room,
     }
+    groups {
+        PassesNothingOn => clusters_that_cannot_reach_each_other_settle_it_through_a_third,
+        GenerationIgnoresTime => every_chain_of_promotions_ends_with_the_last_one_open,
+        DetachedStaysInGroup => a_detached_cluster_neither_fences_nor_is_fenced,
+        HandsOverTwice => a_source_hands_over_to_only_one_standby,
+    }
     moving_levels {
         GivesUnready => the_leader_of_the_owner_may_die_at_any_step,
         TakesUnchecked => the_leader_of_the_next_owner_may_lose_its_disk_at_any_step,

@@ -424,6 +424,14 @@ named! {
         ServesIncompleteCopy => "serves_incomplete_copy",
         /// A cluster that was promoted by force does not fence its former source.
         IgnoresFormerSource => "ignores_former_source",
+        /// A cluster learns from another one only that one's own role.
+        PassesNothingOn => "passes_nothing_on",
+        /// A promotion that has missed earlier ones gets a lower generation than they have.
+        GenerationIgnoresTime => "generation_ignores_time",
+        /// A standby that is detached counts as promoted, and fences its source.
+        DetachedStaysInGroup => "detached_stays_in_group",
+        /// A source hands over to a standby although another cluster has taken its place.
+        HandsOverTwice => "hands_over_twice",
         /// The status names no problem.
         HidesProblems => "hides_problems",
         /// A node that reaches no majority only reports that members are down, and stays ready.

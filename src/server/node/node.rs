@@ -585,12 +585,14 @@ impl Node {
         if is_about_to_copy { Standing::Copying } else { following.standing() }
     }
 
-    pub(crate) fn standby_problems(&self, now: Now) -> [Option<(Kind, String)>; 3] {
+    pub(crate) fn standby_problems(&self, now: Now) -> [Option<(Kind, String)>; 4] {
         let (following, own) =
             (self.tables.metadata.following(), self.members.name(self.members.me()));
+        let [first, second] = self.standby.standing_problems(following, self.standing(), own);
         [
-            self.standby.standing_problem(following, self.standing(), own),
-            self.standby.copy_problem(following, self.is_in_first_shard(), now.wall_ms),
+            first,
+            second,
+            self.standby.copy_problem(following, self.is_in_first_shard(), now.wall_ms, own),
             self.standby.login_problem(following, &self.clients.accounts.users),
         ]
     }

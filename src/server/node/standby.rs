@@ -8,7 +8,7 @@ use crate::monitoring::problems::Kind;
 use base::time::Millis;
 use data::{
     acl::{Edit, Users},
-    store::strong::{Following, Standing},
+    store::strong::{Following, Group, Peer, Role, Standing},
 };
 
 /// A copy that is older than this is a problem. A failover at either side takes less.
@@ -29,7 +29,7 @@ pub enum FeederWork {
     /// Finds out whether this cluster could follow another one.
     Check,
     Copy,
-    /// Fences the former source if that is open.
+    /// Fences the former source if that is open, and exchanges views with the other clusters of the group.
     Watch,
 }
 
@@ -72,7 +72,7 @@ impl Standby {
             Some(FeederWork::Copy)
         } else if following.field(Following::CHECK).starts_with(Following::ASKED.as_bytes()) {
             Some(FeederWork::Check)
-        } else if watched_source(following).is_some() {
+        } else if watched_source(following).is_some() || was_promoted_in_group(following) {
             Some(FeederWork::Watch)
         } else {
             self.is_pending(following).then_some(FeederWork::Copy)
@@ -84,6 +84,7 @@ impl Standby {
         following: &Following,
         is_first_shard: bool,
         wall_ms: u64,
+        own: &str,
     ) -> Option<(Kind, String)> {
         let state = match following.age_ms(wall_ms) {
             Some(ms) if ms > AGE_MAX.0 => format!("the copy is {} s old", ms / 1000),
@@ -97,6 +98,16 @@ impl Standby {
             }
             _ => return None,
         };
+        let group = Group::of(following).zip(following.standby_source());
+        if let Some(open) = group.as_ref().and_then(|(group, source)| group.successor_of(source)) {
+            let (open, why) = (open.address(), self.why());
+            let text = format!(
+                "{state}, and {open} has been promoted in the place of the source{why}. Run `quorate demote {own} \
+                 --standby-of {open}`, which discards the writes that only this copy has. If {open} is lost, `quorate \
+                 promote {own} --force` gives up the writes that only that one has"
+            );
+            return Some((Kind::StandbyBehind, text));
+        }
         let text = match &self.failures.work {
             Some(failure) => format!("{state}: {failure}"),
             None if self.is_pending(following) => {
@@ -129,56 +140,93 @@ impl Standby {
         (!texts.is_empty()).then(|| (Kind::StandbyLogin, texts.join(". Also, ")))
     }
 
-    /// Returns the problem of a cluster that serves less than it is meant to, or that may not be the only open one.
+    /// Returns the problems of a cluster that serves less than it is meant to, or that may not be the only open one.
     /// `own` is the address of this node.
-    pub(crate) fn standing_problem(
+    pub(crate) fn standing_problems(
         &self,
         following: &Following,
         standing: Standing,
         own: &str,
-    ) -> Option<(Kind, String)> {
+    ) -> [Option<(Kind, String)>; 2] {
         let other = source_address(following).unwrap_or("its source");
-        match standing {
-            Standing::Copying => Some((
+        let problem = match standing {
+            Standing::Copying => (
                 Kind::CopyIncomplete,
                 format!(
                     "this cluster has no complete copy of {other}, and refuses reads and backups; wait for it"
                 ),
-            )),
-            Standing::Fenced => Some((
-                Kind::Fenced,
-                format!(
-                    "this cluster keeps its keys, but refuses writes in favour of {other}. If that one takes none \
-                     either, repeat the `quorate promote` or the cut-over that was interrupted. If it was promoted by \
-                     force, run `quorate demote {own} --standby-of {other}`"
-                ),
-            )),
-            Standing::Open => self.former_source_problem(following, own),
-            Standing::Standby => None,
-        }
+            ),
+            Standing::Fenced => (Kind::Fenced, fenced_text(following, other, own)),
+            Standing::Open => {
+                return [self.unfenced_problem(following, own), fenced_problem(following, own)];
+            }
+            Standing::Standby => return [None, None],
+        };
+        [Some(problem), None]
     }
 
-    fn former_source_problem(&self, following: &Following, own: &str) -> Option<(Kind, String)> {
-        let former = watched_source(following)?;
-        let demote = format!("`quorate demote {former} --standby-of {own}`");
-        let state = following.field(Following::WATCH);
-        if state == Following::IS_FENCED.as_bytes() {
-            let text = format!(
-                "the former source {former} has returned, and is fenced. It may have writes that this cluster lacks; \
-                 back it up if you need them, and then run {demote} there"
-            );
-            return Some((Kind::FormerSourceFenced, text));
-        } else if state != Following::IS_UNFENCED.as_bytes() {
-            return None;
-        }
-        let why = self.failures.work.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
+    fn unfenced_problem(&self, following: &Following, own: &str) -> Option<(Kind, String)> {
+        let (former, more) = predecessors(following, Role::Open, Following::IS_UNFENCED)?;
         let text = format!(
-            "this cluster was promoted, and has not fenced its former source {former}{why}. If that runs, \
-             both take writes. When it is back, run {demote} there; if it is gone for good, run \
-             `quorate promote {own} --detach`"
+            "this cluster was promoted, and has not fenced its former source {former}{}. If that runs, both take \
+             writes. When it is back, run `quorate demote {former} --standby-of {own}` there, which discards the \
+             writes that only it has{more}. If it is gone for good, first make its other standbys follow this cluster. \
+             Then `quorate promote {own} --detach` ends the watch",
+            self.why()
         );
         Some((Kind::FormerSourceUnfenced, text))
     }
+
+    fn why(&self) -> String {
+        self.failures.work.as_ref().map(|it| format!(" ({it})")).unwrap_or_default()
+    }
+}
+
+fn fenced_problem(following: &Following, own: &str) -> Option<(Kind, String)> {
+    let (former, more) = predecessors(following, Role::Fenced, Following::IS_FENCED)?;
+    let text = format!(
+        "the former source {former} has returned, and is fenced. It may have writes that this cluster lacks; back it \
+         up if you need them, and then run `quorate demote {former} --standby-of {own}` there, which discards them{more}"
+    );
+    Some((Kind::FormerSourceFenced, text))
+}
+
+fn fenced_text(following: &Following, other: &str, own: &str) -> String {
+    let start = format!("this cluster keeps its keys, but refuses writes in favour of {other}");
+    let demote = format!(
+        "back this cluster up if you need the writes that only it has, and run `quorate demote {own} --standby-of \
+         {other}`, which discards them"
+    );
+    if Group::of(following).is_some_and(|group| group.own().role == Role::Fenced) {
+        return format!(
+            "{start}, which was promoted later. So {demote}. If {other} is lost, `quorate promote {own} --force` \
+             gives up the writes that only that one has"
+        );
+    }
+    format!(
+        "{start}. If that one takes none either, repeat the `quorate promote` or the cut-over that was interrupted. \
+         If it was promoted by force, {demote}"
+    )
+}
+
+/// Looks for the clusters that were open before this one, and were last seen in a role. For the former source, the
+/// watch has the word `state` instead. Returns the address of the first, and a clause that names the others.
+fn predecessors(following: &Following, role: Role, state: &str) -> Option<(String, String)> {
+    let (former, group) = (watched_source(following), Group::of(following));
+    let watched = former.filter(|_| following.field(Following::WATCH) == state.as_bytes());
+    let others = group.iter().flat_map(Group::others);
+    let others = others.filter(|it| it.role == role && !it.is_at(former.unwrap_or_default()));
+    let mut all =
+        watched.and_then(|it| it.split(',').next()).into_iter().chain(others.map(Peer::address));
+    let (first, rest) = (all.next()?.to_owned(), Vec::from_iter(all).join(" and "));
+    Some((first, if rest.is_empty() { rest } else { format!(". The same holds for {rest}") }))
+}
+
+/// Whether a cluster that is no standby has been promoted, and knows others. A source that has always been open may
+/// have no login for its standbys, and waits for their news.
+fn was_promoted_in_group(following: &Following) -> bool {
+    (following.epoch() > 0 || !following.field(Following::WATCH).is_empty())
+        && Group::has_others(following)
 }
 
 /// Returns the first address of the server that a cluster follows, or in favour of which it is fenced.
@@ -187,10 +235,10 @@ pub(crate) fn source_address(following: &Following) -> Option<&str> {
     source.split_once("://").map_or(source, |(_, addresses)| addresses).split(',').next()
 }
 
-/// Returns the first address of the source, if the cluster has been promoted and not detached.
+/// Returns the addresses of the source, if the cluster has been promoted and not detached.
 fn watched_source(following: &Following) -> Option<&str> {
     if following.is_on() || following.field(Following::WATCH).is_empty() {
         return None;
     }
-    str::from_utf8(following.field(Following::FORMER)).ok()?.split(',').next()
+    str::from_utf8(following.field(Following::FORMER)).ok().filter(|it| !it.is_empty())
 }

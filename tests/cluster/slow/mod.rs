@@ -22,6 +22,7 @@ mod resuming;
 mod retention;
 pub(crate) mod s3_archive;
 mod s3_providers;
+mod several_standbys;
 pub(crate) mod standby;
 mod starts;
 mod undo;

@@ -13,7 +13,7 @@ use crate::{
     shard_backups::sharded,
 };
 
-fn address(nodes: &Nodes, node: usize) -> String {
+pub(super) fn address(nodes: &Nodes, node: usize) -> String {
     format!("localhost:{}", nodes.ports[node])
 }
 
@@ -23,19 +23,19 @@ pub(crate) fn standby_of(source: &Nodes, count: u16) -> Nodes {
     standby
 }
 
-fn wait_for_status(nodes: &Nodes, words: &str) {
+pub(super) fn wait_for_status(nodes: &Nodes, words: &str) {
     wait_until(words, || text(nodes.ports[0], "STATUS").contains(words));
 }
 
 #[track_caller]
-fn run(args: &[&str], code: i32, words: &str) {
+pub(super) fn run(args: &[&str], code: i32, words: &str) {
     let Outcome { code: actual, stdout, stderr } = quorate(args);
     let output = stdout + &stderr;
     assert!(actual == Some(code) && output.contains(words), "{actual:?}: {output}");
 }
 
 #[track_caller]
-fn send(nodes: &Nodes, requests: &str) {
+pub(super) fn send(nodes: &Nodes, requests: &str) {
     let mut client = nodes.client(0);
     for request in requests.split("; ") {
         assert_eq!(client.ask(request), "OK", "{request}");

@@ -6,6 +6,7 @@ use super::{
     CommandError::{self, Fixed},
     Spec,
     args::NOT_AN_INTEGER,
+    follow_group,
     parse::{arity, word},
     run::words::Done,
     spec::{
@@ -16,8 +17,8 @@ use super::{
 };
 use crate::{
     store::strong::{
-        FENCE_STREAM, Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME,
-        STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing, StrongDb,
+        self, FENCE_STREAM, Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME,
+        STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing, StrongDb, share_an_address,
     },
     tx::Tx,
 };
@@ -31,7 +32,7 @@ pub(crate) const NOT_FOLLOWING: &str = "NOTFOLLOWING this cluster follows no sou
 const OTHER_EPOCH: &str = "CONFLICT this cluster has been promoted or demoted meanwhile";
 const BAD_SOURCE: &str = "ERR a source is described by one line of 1 to 512 bytes in UTF-8, without a user, a \
     password or @";
-const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have yet to move; wait until SHARDS shows \
+pub(super) const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have yet to move; wait until SHARDS shows \
     that this is done";
 
 pub(super) const ROWS: &[Spec] = &specs! {
@@ -50,7 +51,8 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "follow|scripts" -2 Server [] "admin noscript" ""
         "FOLLOW SCRIPTS [sha1]" "List the cached scripts, or show one";
     "follow|set" 5 Server [] "admin noscript" ""
-        "FOLLOW SET epoch CHECK|WATCH value" "Store what quorate promote asks of the feeder, or what that has found"
+        "FOLLOW SET epoch CHECK|GROUP|WATCH value"
+        "Store what quorate promote asks of the feeder, or what that has found"
         => Function(set);
     "follow|start" -3 Server [] "admin noscript" ""
         "FOLLOW START source [epoch [FENCED [stream position ...]]|IFEPOCH epoch]"
@@ -75,7 +77,7 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
             && !text.contains(|it: char| it.is_control() || it == '@')
     };
     let source = str::from_utf8(word(args, 2)).ok().filter(is_fit).ok_or(Fixed(BAD_SOURCE))?;
-    if !tx.tables().metadata.shard_state().is_none_or(is_settled) {
+    if slots_move(tx) {
         return Err(Fixed(SLOTS_MOVE));
     }
     let hands_over = word(args, 4).eq_ignore_ascii_case(b"fenced");
@@ -118,6 +120,11 @@ fn hand_over<'a>(tx: &mut Tx<'_>, source: &str, args: Args<'a>) -> Done<'a> {
         positions.push((stream, position, id, unsigned(offset)?));
     }
     let following = tx.following();
+    let addresses = source.trim_start_matches(STANDBY_SCHEME);
+    let is_taken = following.standby_source().is_some_and(|it| !share_an_address(it, addresses));
+    if (is_taken || follow_group::is_outdated(following)) && !planted(Mutant::HandsOverTwice) {
+        return Err(Fixed("CONFLICT another cluster has taken the place of this one"));
+    }
     if following.standing() != Standing::Fenced && !planted(Mutant::RepeatsStandbyEpoch) {
         let is_done = following.epoch() == epoch && following.standby_source().is_some();
         return if is_done { Ok(()) } else { Err(Fixed(OTHER_EPOCH)) };
@@ -165,7 +172,11 @@ fn become_standby(tx: &mut Tx<'_>, source: &str, epoch: u64) -> Done<'static> {
         former = former.rsplit_once(',').map_or("", |(first, _)| first);
     }
     tx.set_following_field(Following::FORMER, former.as_bytes());
-    Ok(())
+    follow_group::on_demoted(tx)
+}
+
+pub(super) fn slots_move(tx: &mut Tx<'_>) -> bool {
+    !tx.tables().metadata.shard_state().is_none_or(is_settled)
 }
 
 /// Whether a shard has exactly the slots that it is to have, and knows of no shard that joins or leaves.
@@ -179,6 +190,8 @@ fn is_settled(shard_state: &ShardState) -> bool {
 fn set<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let field = match &word(args, 3).to_ascii_lowercase()[..] {
         b"check" => Following::CHECK,
+        // Views are merged, so they need no epoch.
+        b"group" => return follow_group::merge(tx, word(args, 4)).map(|()| reply.ok()),
         b"watch" => Following::WATCH,
         _ => return Err(CommandError::Syntax),
     };
@@ -198,7 +211,12 @@ fn stop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Don
     match unmet_condition(tx, args, first)? {
         Some(error) if tx.following().is_on() => reply.error(error),
         _ => {
+            let standing = tx.following().standing();
             tx.stop_following();
+            if standing != Standing::Open {
+                // Only a request that lifts a fence names no epoch.
+                follow_group::on_stopped(tx, first > 2 || standing != Standing::Fenced)?;
+            }
             reply.ok();
         }
     }
@@ -264,9 +282,11 @@ fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
     let following = tables.metadata.following();
     reply.array(1);
     let notes = [Following::WATCH, Following::CHECK].map(|name| following.field(name));
-    let has_notes = notes.iter().any(|value| !value.is_empty());
+    let group = strong::Group::of(following);
+    let has_notes = group.is_some() || notes.iter().any(|value| !value.is_empty());
     let has_epoch = has_notes || following.epoch() > 0;
-    reply.array(4 + 2 * usize::from(has_epoch) + 2 * usize::from(has_notes));
+    let optional = 2 * usize::from(has_epoch) + 2 * usize::from(has_notes);
+    reply.array(4 + optional + usize::from(group.is_some()));
     reply.integer(tables.metadata.shard_state().map_or(ShardId::FIRST, |own| own.me).0.into());
     match following.source() {
         Some(source) => reply.bulk(source.as_bytes()),
@@ -285,6 +305,9 @@ fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
     }
     if has_notes {
         notes.iter().for_each(|value| reply.bulk(value));
+    }
+    if let Some(group) = group {
+        reply.bulk(group.to_string().as_bytes());
     }
     Ok(())
 }

@@ -26,6 +26,7 @@ pub mod usage;
 mod error;
 
 pub mod follow;
+mod follow_group;
 mod lookup;
 mod messages;
 mod parse;

@@ -18,6 +18,7 @@
 //! | `expiry` | where in the tables keys are about to expire |
 //! | `features` | the kinds of data that the tables have held |
 //! | `following` | the source that the shard follows, and its positions |
+//! | `group` | the other clusters that it may change roles with, and which one is open |
 //! | `libraries` | the libraries of FUNCTION LOAD, and the definitions of search indexes |
 //! | `indexes` | this node's contents of those indexes |
 //! | `users` | the ACL users |
@@ -39,6 +40,7 @@ mod estimates;
 mod expiry;
 mod features;
 mod following;
+mod group;
 mod header;
 mod in_flight;
 mod indexes;
@@ -70,6 +72,7 @@ pub use following::{
     FENCE_STREAM, FILES_SOURCE, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX,
     STAGED_STREAM, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
 };
+pub use group::{Group, Peer, Role, share_an_address};
 pub use header::KeyHeader;
 pub use in_flight::InFlight;
 pub use indexes::{

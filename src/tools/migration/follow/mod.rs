@@ -101,13 +101,16 @@ pub(crate) fn feed(
     (address, source): (&Target, Source),
     standby: &Nodes,
     selection: &Selection,
+    step: mirror::Step,
     observer: Arc<dyn Observer>,
 ) -> Result<(), Failure> {
     let mut report = Report::new(address.to_string(), "this cluster".to_owned(), false);
     report.observer = Some(observer);
     let mode =
         Mode { replaces_all: false, copies_users: false, is_strict: false, is_standby: true };
-    Session::new(source, LeaderClient::new(standby), selection, &report, mode).run()
+    Session::new(source, LeaderClient::new(standby), selection, &report, mode)
+        .with_scope(mirror::Scope::Everything(step))
+        .run()
 }
 
 /// Switches the shards to the new copy that the first one has switched to, if there are any.

@@ -90,12 +90,16 @@ impl<'a> Session<'a> {
             selection,
             report,
             mode,
-            mirror: Mirror::new(if mode.is_standby { Scope::Everything } else { Scope::Keys }),
+            mirror: Mirror::new(Scope::Keys),
             following: None,
             must_copy: None,
             lacks_memory: false,
             failing_since: None,
         }
+    }
+
+    pub(super) fn with_scope(self, scope: Scope) -> Self {
+        Self { mirror: Mirror::new(scope), ..self }
     }
 
     /// Follows the source until the target stops following.

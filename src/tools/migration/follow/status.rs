@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::slot::SLOTS;
 use client::{LeaderClient, Remote, Targets, Value};
-use data::store::strong::{FENCE_STREAM, STAGED_STREAM, STANDBY_SCHEME};
+use data::store::strong::{FENCE_STREAM, Group, STAGED_STREAM, STANDBY_SCHEME};
 use tool::Failure;
 
 use super::position::Position;
@@ -24,6 +24,7 @@ pub(crate) struct ShardStatus {
     /// The fields `WATCH` and `CHECK` of the following state.
     pub(crate) watch: String,
     pub(crate) check: String,
+    pub(crate) group: Option<Group>,
     /// The first and the last slot of each of the shard's ranges. There is at least one.
     pub(crate) slots: Vec<(u32, u32)>,
     /// The position of each stream, by its name.
@@ -47,6 +48,16 @@ impl ShardStatus {
     pub(crate) fn is_fenced(&self) -> bool {
         let is_plain = self.source.is_some() && self.standby_source().is_none();
         self.hands_over() || (is_plain && self.positions.is_empty())
+    }
+
+    /// Returns the address in favour of which the shard is fenced, if it is no standby.
+    pub(crate) fn fenced_for(&self) -> Option<&str> {
+        self.source.as_ref()?.strip_prefix("redis://").filter(|_| self.positions.is_empty())
+    }
+
+    /// Returns the addresses of the former source, if the shard is open and watches that.
+    pub(crate) fn watched(&self) -> Option<&str> {
+        self.former_source.as_deref().filter(|_| self.source.is_none() && !self.watch.is_empty())
     }
 
     /// Whether the shard is open, and waits for its former source to become its standby.
@@ -146,9 +157,10 @@ fn shard(reply: &Value) -> Option<ShardStatus> {
     Some(ShardStatus {
         id: u64::try_from(*id).ok()?,
         source: text(source),
-        former_source: rest.get(1).and_then(text),
+        former_source: rest.get(1).and_then(text).filter(|it| !it.is_empty()),
         watch: rest.get(2).and_then(text).unwrap_or_default(),
         check: rest.get(3).and_then(text).unwrap_or_default(),
+        group: rest.get(4).and_then(text).and_then(|it| Group::parse(&it)),
         epoch: if let [Value::Integer(epoch), ..] = rest { *epoch as u64 } else { 0 },
         slots: slots.collect::<Option<_>>()?,
         positions,

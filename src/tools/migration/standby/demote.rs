@@ -8,7 +8,7 @@ use tool::{
 };
 
 use super::{
-    POLL_INTERVAL, age, await_feeder, count_keys, find_node, has_settled, is_same_cluster,
+    POLL_INTERVAL, age, await_feeder, count_keys, find_node, group, has_settled, is_same_cluster,
     login_check, next_epoch, not_fed, with_members,
 };
 use crate::follow::{
@@ -82,9 +82,18 @@ impl Demote {
         let mut names = addresses::members(&mut node)?;
         names.extend(standby_of.iter().cloned());
         let former = Targets::parse(own.former_source.as_deref().unwrap_or_default());
-        if own.awaits_demotion() && former.is_ok_and(|it| it.iter().any(|it| names.contains(it))) {
+        let is_former = former.is_ok_and(|it| it.iter().any(|it| names.contains(it)));
+        let is_newer = match own.group.clone().zip(group::view(&shards)) {
+            Some((mut view, theirs)) if view.is_with(&theirs) => {
+                view.learn(&theirs);
+                own.source.is_none() && view.successor().is_none()
+            }
+            Some((view, theirs)) if view.was_left_by(&theirs) => false,
+            _ => own.awaits_demotion() && is_former,
+        };
+        if is_newer {
             return Err(Failure::Refused(format!(
-                "{nodes} was promoted, and {standby_of} is its former source; swap the addresses. To give up the \
+                "{nodes} was promoted, and has newer writes than {standby_of}; swap the addresses. To give up the \
                  writes since the promotion instead, first run `quorate promote --detach` on {nodes}, and then on \
                  {standby_of}"
             )));

@@ -1,14 +1,15 @@
 //! What the thread beside a cluster's leader does. At a standby it follows the source as `quorate import --follow`
 //! would, and never gives up. At an open cluster it [checks its login](super::login_check) before that becomes a
-//! standby, and watches the [former source](super::former_source) after a promotion.
+//! standby, and after a promotion it watches the [former source](super::former_source) and the other clusters.
 
 use std::{sync::Arc, time::Duration};
 
+use base::probe::{Mutant, planted};
 use client::{ConnectOptions, LazyOptions, LeaderClient, Nodes, Target, Targets};
 use data::store::strong::Following;
 use tool::{Failure, output::keys, runtime};
 
-use super::{count_keys, everything, find_node, former_source, login_check, open_source};
+use super::{count_keys, everything, find_node, former_source, group, login_check, open_source};
 use crate::follow::{
     self, Observer,
     mirror::addresses,
@@ -54,8 +55,10 @@ impl Feeder<'_> {
             self.copy(cluster, &shards, &Targets::parse(stored)?)
         } else if first.check.starts_with(Following::ASKED) {
             login_check::answer(cluster, first, (self.source_login)())
-        } else if !first.watch.is_empty() && first.source.is_none() {
-            former_source::watch(cluster, first, &(self.source_login)()?)?;
+        } else if (first.epoch > 0 || !first.watch.is_empty())
+            && !planted(Mutant::IgnoresFormerSource)
+        {
+            former_source::watch(cluster, shards, &(self.source_login)()?)?;
             self.observer.on_success();
             Ok(())
         } else if first.epoch == 0 {
@@ -109,7 +112,13 @@ impl Feeder<'_> {
         }
         let source = open_source(&node.address, &options)?;
         drop(node.connection);
-        follow::feed((&node.address, source), own, &everything(), Arc::clone(&self.observer))
+        follow::feed(
+            (&node.address, source),
+            own,
+            &everything(),
+            group::join,
+            Arc::clone(&self.observer),
+        )
     }
 
     /// Makes an unused cluster a standby. A shard checks that again, but can't for the others.

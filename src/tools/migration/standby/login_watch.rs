@@ -64,7 +64,5 @@ impl LoginWatch<'_> {
 /// Returns the addresses of the cluster that the feeder connects to, if there is one.
 fn other_cluster(cluster: &mut LeaderClient<'_>) -> Result<Option<Targets>, Failure> {
     let first = status::fetch(cluster)?.swap_remove(0);
-    let is_watching = !first.watch.is_empty() && first.source.is_none();
-    let former = first.former_source.as_deref().filter(|_| is_watching);
-    first.standby_source().or(former).map(Targets::parse).transpose()
+    first.standby_source().or_else(|| first.watched()).map(Targets::parse).transpose()
 }

@@ -4,9 +4,11 @@
 mod demote;
 mod feeder;
 mod former_source;
+mod group;
 mod login_check;
 mod login_watch;
 mod promote;
+mod rivals;
 
 use std::{slice, time::Duration};
 

@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 
 use base::probe::{Mutant, planted};
 use client::{ConnectOptions, LeaderClient, Nodes, Remote, Retry, Target, Targets};
-use data::{acl::DEFAULT_USER, store::strong::Following};
+use data::{
+    acl::DEFAULT_USER,
+    store::strong::{Following, Role},
+};
 use serde_json::json;
 use tool::{
     Failure,
@@ -16,9 +19,13 @@ use tool::{
 };
 
 use super::{
-    POLL_INTERVAL, age, await_feeder, everything, find_node, former_source, has_settled,
+    POLL_INTERVAL, age, await_feeder, everything, find_node, former_source,
+    group::{self, Contact},
+    has_settled,
     login_check::{self, Logs},
-    next_epoch, not_fed, open_source, own_addresses, problem, with_members,
+    next_epoch, not_fed, open_source, own_addresses, problem,
+    rivals::Rivals,
+    with_members,
 };
 use crate::{
     cut_over::{CutOver, CutOverOptions},
@@ -69,16 +76,32 @@ impl Promote {
         let shards = status::fetch(standby)?;
         if self.detach {
             return self.detach(standby, &shards);
+        } else if self.force && is_fenced_in_group(&shards) {
+            return self.reopen(standby, &shards);
         }
         let Some(source) = self.source_of(&shards)? else {
             self.check_former_source(&shards[0])?;
             return self.report(&Outcome::WasOpen, None, &own);
         };
         let (begun, options) = (runtime::now(), self.source_login.for_targets(&source)?);
-        let found = find_node(&source, &options);
+        let mut found = find_node(&source, &options).map(|(node, shards)| Contact {
+            addresses: source.clone(),
+            node,
+            shards,
+        });
         let is_reached = found.is_ok();
+        let mut rivals = Rivals::of_source(standby, &source, &mut found, &self.source_login)?;
+        if let Some(successor) = &rivals.successor {
+            if !self.force {
+                return Err(Failure::Remote(self.overtaken(successor)));
+            }
+            found = Err(Failure::Remote(format!(
+                "{successor} was open. It is fenced as soon as it is reached, and {nodes} may lack its writes"
+            )));
+        }
         let failure = match found.and_then(|found| self.switch(standby, &shards, found, &options)) {
             Ok(Switched { paused, former_source: old, way_back }) => {
+                rivals.announce(standby);
                 self.report(&Outcome::Switched(paused), Some(&old.addresses[0]), &own)?;
                 let has_begun = |it: &ShardStatus| {
                     !it.hands_over() && (!it.positions.is_empty() || !it.staged.is_empty())
@@ -104,10 +127,47 @@ impl Promote {
         }
         warn(format_args!("{}", failure.to_string().lines().next().unwrap_or_default()));
         let age = self.open_alone(standby, Following::IS_UNFENCED)?;
+        rivals.announce(standby);
         self.report(&Outcome::Forced(age), Some(&source[0]), &own)
     }
 
-    /// Opens the cluster whatever it follows, and ends its watch over a former source.
+    /// Explains why a standby is not promoted while `successor` is open in the place of its source.
+    fn overtaken(&self, successor: &str) -> String {
+        let nodes = &self.nodes;
+        format!(
+            "{successor} is the open cluster, and {nodes} does not follow it, so nothing was changed. First run \
+             `quorate demote {nodes} --standby-of {successor}`, which replaces the data of {nodes}. If {successor} is \
+             lost, add --force to give up the writes that only it has"
+        )
+    }
+
+    /// Opens a fenced cluster whose successor is lost. Unlike a detached one, it fences that when it returns.
+    fn reopen(
+        &self,
+        cluster: &mut LeaderClient<'_>,
+        shards: &[ShardStatus],
+    ) -> Result<(), Failure> {
+        let (own, named) = (&shards[0], shards.iter().find_map(ShardStatus::fenced_for));
+        let (nodes, mut rivals) = (&self.nodes, Rivals::of_fenced(cluster, &self.source_login)?);
+        if let Some(open) = &rivals.successor {
+            return Err(Failure::Refused(format!(
+                "{nodes} is fenced, and {open} is open. Run `quorate demote {nodes} --standby-of {open}`, which \
+                 discards the writes that only {nodes} has. To keep this cluster instead, first run `quorate promote \
+                 --detach` on {open}, repeat this command, and demote {open}, which discards its newer writes"
+            )));
+        }
+        let has_former = own.former_source.is_some();
+        let was_watching = has_former && !own.watch.is_empty();
+        self.open_alone(cluster, if was_watching { Following::IS_UNFENCED } else { IS_STANDBY })?;
+        if has_former && !was_watching {
+            former_source::set_state(cluster, own.epoch, "")?;
+        }
+        rivals.announce(cluster);
+        let successor = named.map(Target::parse).transpose()?;
+        self.report(&Outcome::Forced(None), successor.as_ref(), cluster.nodes)
+    }
+
+    /// Opens the cluster whatever it follows, ends its watch over a former source, and takes it out of its group.
     fn detach(
         &self,
         cluster: &mut LeaderClient<'_>,
@@ -115,8 +175,11 @@ impl Promote {
     ) -> Result<(), Failure> {
         if shards.iter().any(|shard| shard.source.is_some()) {
             self.open_alone(cluster, "")?;
-        } else if shards.iter().any(|shard| !shard.watch.is_empty()) {
-            former_source::set_state(cluster, shards[0].epoch, "")?;
+        } else {
+            if shards.iter().any(|shard| !shard.watch.is_empty()) {
+                former_source::set_state(cluster, shards[0].epoch, "")?;
+            }
+            group::detach(cluster)?;
         }
         self.report(&Outcome::Detached, None, cluster.nodes)
     }
@@ -165,10 +228,11 @@ impl Promote {
         }
         match shards.iter().find_map(|shard| shard.source.as_ref()) {
             Some(source) if shards.iter().all(|it| it.positions.is_empty()) => {
+                let flag = if is_fenced_in_group(shards) { "--force" } else { "--detach" };
                 Err(Failure::Refused(format!(
                     "{nodes} is fenced in favour of {}, and is no standby. If that one is open, make this one its \
-                     standby with `quorate demote`. Otherwise repeat the command that was interrupted. If it is lost \
-                     for good, --detach opens this one",
+                     standby with `quorate demote`, which discards the writes that only this one has. Otherwise repeat \
+                     the command that was interrupted. If it is lost, {flag} opens this one without that one's writes",
                     escape_controls(source)
                 )))
             }
@@ -187,7 +251,7 @@ impl Promote {
         &self,
         standby: &mut LeaderClient<'_>,
         shards: &[ShardStatus],
-        (mut node, at_source): (Remote, Vec<ShardStatus>),
+        Contact { mut node, shards: at_source, .. }: Contact,
         options: &ConnectOptions,
     ) -> Result<Switched, Failure> {
         let old = with_members(&node.address.clone().into(), options)?;
@@ -375,6 +439,14 @@ impl Promote {
         print(format_args!("promoted    {nodes} takes writes; {rest}\n"));
         Ok(())
     }
+}
+
+/// Whether a cluster is fenced, and its group can fence the successor in turn.
+fn is_fenced_in_group(shards: &[ShardStatus]) -> bool {
+    let named = shards.iter().find_map(ShardStatus::fenced_for);
+    let (Some(named), Some(view)) = (named, group::view(shards)) else { return false };
+    shards.iter().all(|shard| shard.standby_source().is_none())
+        && (view.own().role == Role::Fenced || view.others().any(|peer| peer.is_at(named)))
 }
 
 /// Whether the feeder has found the source serving after `begun`. It waits for that only if the copy is young.

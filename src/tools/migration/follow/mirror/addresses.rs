@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
-use client::{LeaderClient, Remote, Target, Targets};
+use client::{LeaderClient, Remote, Target, Targets, Value};
 use data::store::strong::{SOURCE_SIZE_MAX, STANDBY_SCHEME};
 use replies::ShardList;
 use tool::Failure;
@@ -14,8 +14,17 @@ use crate::follow::status;
 /// Returns the nodes of a cluster, those of its first shard first.
 pub(crate) fn members(node: &mut Remote) -> Result<Vec<Target>, Failure> {
     let reply = node.call(&["SHARDS", "JSON"])?;
-    let list: ShardList =
-        serde_json::from_str(&reply.lossy_text()).map_err(|error| node.unreadable(error))?;
+    parse_members(&reply).map_err(|error| node.unreadable(error))
+}
+
+/// Like `members`, for the cluster of a feeder.
+pub(crate) fn own_members(cluster: &mut LeaderClient<'_>) -> Result<Vec<Target>, Failure> {
+    parse_members(&cluster.call(&["SHARDS", "JSON"])?)
+}
+
+fn parse_members(reply: &Value) -> Result<Vec<Target>, Failure> {
+    let list: ShardList = serde_json::from_str(&reply.lossy_text())
+        .map_err(|error| Failure::Remote(error.to_string()))?;
     list.nodes().map(Target::parse).collect()
 }
 

@@ -13,10 +13,13 @@ use tool::Failure;
 
 use accounts::Accounts;
 
+/// A step of an update. It gets the source and the target.
+pub(crate) type Step = fn(&mut Remote, &mut LeaderClient<'_>) -> Result<(), Failure>;
+
 /// What follows besides the keys. The versions of a quorate source always do.
 pub(crate) enum Scope {
-    /// For a standby.
-    Everything,
+    /// For a standby, with one more step of its feeder.
+    Everything(Step),
     Keys,
     /// For `--copy-users`: the changes of users since this state of the source.
     Users(Accounts),
@@ -42,10 +45,11 @@ impl Mirror {
         self.versions.raise(primaries, target)?;
         let source = &mut primaries[0];
         match &mut self.scope {
-            Scope::Everything => {
+            Scope::Everything(step) => {
                 Accounts::of_source(source)?.replace(target)?;
                 scripts::copy(source, target)?;
-                addresses::update(source, target)
+                addresses::update(source, target)?;
+                step(source, target)
             }
             Scope::Keys => Ok(()),
             Scope::Users(earlier) => {
