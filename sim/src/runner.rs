@@ -8,7 +8,7 @@ use std::{
 
 pub use crate::oracle::panics::catch_panics;
 use crate::{
-    case::{Case, FaultClass},
+    case::{Case, FaultClass, Following},
     event_sim,
     oracle::{Failure, Kind, panics},
     recording::Recording,
@@ -60,6 +60,9 @@ impl FromStr for Simulator {
 pub fn run_case(case: &Case, simulator: Simulator, events: bool) -> Report {
     catch(|| match simulator {
         Simulator::Event => match (&case.shards, &case.following) {
+            (Some(shards), Some(following @ Following { chain: Some(steps), .. })) => {
+                event_sim::shards::following::run_chain(case, shards, following, steps, events)
+            }
             (Some(shards), Some(following)) => {
                 event_sim::shards::following::run(case, shards, following, events)
             }

@@ -1,5 +1,5 @@
-//! At most one of three clusters is open. The tests send the requests of the feeders and of `quorate promote`, in orders
-//! that real ones would rarely find; `tests/cluster/slow/several_standbys.rs` runs the real ones.
+//! At most one of three clusters is open. The tests send the requests of the feeders and of `quorate promote`, in
+//! orders that real ones would rarely find; `tests/cluster/slow/several_standbys.rs` runs the real ones.
 
 use base::rng::Rng;
 use data::store::strong::{Following, Group};
@@ -24,7 +24,7 @@ fn address(cluster: usize) -> String {
 impl Regions {
     fn new() -> Self {
         let mut regions = Self { stage: Stage::new(3, 1), sent: Vec::new() };
-        regions.tell(A, Group::found(7, &address(A)));
+        regions.tell(A, Group::found("a", &address(A)));
         regions.demote(B, A);
         regions.demote(C, A);
         regions
@@ -195,6 +195,15 @@ pub(crate) fn a_source_hands_over_to_only_one_standby() {
 }
 
 #[test]
+fn a_promotion_that_gives_up_does_not_open_a_source_that_has_handed_over() {
+    let mut regions = Regions::new();
+    regions.switch(A, B);
+    regions.order(A, "FOLLOW APPLY 0 new:undo \"\" token:0:");
+    assert_eq!(regions.stage.ask(A, "FOLLOW STOP new:undo token 0"), "-CONFLICT");
+    assert_eq!(regions.writable(), [B]);
+}
+
+#[test]
 fn a_standby_names_the_cluster_that_has_replaced_its_source() {
     let mut regions = Regions::new();
     regions.force(B);
@@ -207,7 +216,7 @@ fn a_standby_names_the_cluster_that_has_replaced_its_source() {
 #[test]
 fn every_shard_is_fenced_also_one_that_was_added_later() {
     let mut stage = Stage::new(2, 3);
-    let mut view = Group::found(7, "a:1");
+    let mut view = Group::found("a", "a:1");
     let mut other = view.for_standby(None, "b:1", 8);
     assert_eq!(stage.ask(0, &format!("FOLLOW SET 0 GROUP \"{view}\"")), "+OK");
     stage.add(1);

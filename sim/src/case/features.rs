@@ -93,7 +93,7 @@ features! {
     SentinelPort => "sentinel-port", 20;
     /// Two to four shards, between which slots move. In half of the cases one shard just joins and leaves.
     Shards => "shards", 3;
-    /// A standby that is promoted. Half of the seeds that draw `following` have one.
+    /// A standby that is promoted, or sometimes two. Half of the seeds that draw `following` have that.
     Standby => "standby", 0;
     /// STRONGDATABASES, with the value that the cluster already has.
     StrongDatabases => "strong-databases", 12;

@@ -34,6 +34,45 @@ pub struct Following {
     pub faults: Vec<ToolFault>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<Standby>,
+    /// Makes each of the target's two clusters a standby of its own, and replaces the writers by these steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chain: Option<Vec<ChainStep>>,
+}
+
+/// What happens next to a source, which is cluster 0, and its standbys 1 and 2. A command may be refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChainStep {
+    /// The feeders and the commands of two clusters no longer reach the other one.
+    CutOff(usize, usize),
+    Demote {
+        cluster: usize,
+        source: usize,
+    },
+    Detach(usize),
+    Force(usize),
+    Promote(usize),
+    Reconnect(usize, usize),
+    Wait {
+        ms: u64,
+    },
+    /// Cluster 0 starts with empty disks.
+    Wipe,
+}
+
+impl ChainStep {
+    pub const CLUSTERS: usize = 3;
+
+    /// Whether the step names only clusters that exist.
+    #[must_use]
+    pub fn is_valid(self) -> bool {
+        match self {
+            Self::CutOff(one, other)
+            | Self::Demote { cluster: one, source: other }
+            | Self::Reconnect(one, other) => one != other && one.max(other) < Self::CLUSTERS,
+            Self::Detach(one) | Self::Force(one) | Self::Promote(one) => one < Self::CLUSTERS,
+            Self::Wait { .. } | Self::Wipe => true,
+        }
+    }
 }
 
 /// What happens to a target that is a standby.
@@ -111,6 +150,9 @@ impl fmt::Display for Following {
         }
         if let Some(standby) = self.standby {
             write!(f, "\n            {standby:?}")?;
+        }
+        if let Some(chain) = &self.chain {
+            write!(f, "\n            two standbys: {chain:?}")?;
         }
         self.faults.iter().try_for_each(|fault| write!(f, "\n            {fault}"))
     }

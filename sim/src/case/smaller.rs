@@ -42,7 +42,7 @@ impl Case {
         let nodes = Some(self.config.nodes - size).filter(|nodes| *nodes > size)?;
         let mut case = self.clone();
         if let Some(following) = &mut case.following {
-            if nodes == following.source_nodes {
+            if nodes == following.source_nodes || following.chain.is_some() {
                 return None;
             }
             following

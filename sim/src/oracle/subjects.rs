@@ -196,6 +196,9 @@ subjects! {
         /// A standby and its source never both take writes, except from a forced promotion until the fence, which must
         /// come.
         "promotion",
+        /// Of a source and two standbys that are in contact, only the one that was promoted last is open, beside
+        /// detached ones. Following the first advice of each status keeps that so, and ends all problems.
+        "one-open",
         /// A promoted cluster has every acknowledged change of users.
         "promoted-users",
         /// A promoted cluster's writes have higher versions than all of its source.

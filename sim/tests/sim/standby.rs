@@ -1,7 +1,7 @@
 //! Tests of the runs in which real feeders keep a standby, and the real commands change the roles.
 
 use sim::{
-    case::{Case, Feature, Features, Options, Standby, Tool, ToolFault, ToolFaultKind},
+    case::{Case, ChainStep, Feature, Features, Options, Standby, Tool, ToolFault, ToolFaultKind},
     pairs,
     runner::{Simulator, run_case, run_twice},
 };
@@ -92,4 +92,53 @@ fn a_seed_gives_one_hash_and_its_case_can_be_saved() {
     assert_eq!(report.failure, None);
     assert!(pairs::features(&report).has(Feature::Standby));
     assert_eq!(Case::from_json(&case.to_json()), Ok(case));
+}
+
+/// Returns a case with two standbys of one node each, without faults and with equal clocks, that has these steps.
+fn chain(steps: &[ChainStep]) -> Case {
+    let mut cases = (0..).map(|seed| Case::draw_with(seed, Options::with(&[Feature::Standby])));
+    let is_chain = |case: &Case| case.following.as_ref().is_some_and(|it| it.chain.is_some());
+    let mut case = cases.find(|it| is_chain(it) && it.config.nodes == 3).expect("seeds don't end");
+    case.faults.clear();
+    case.config.clock_offsets_ms = vec![0, 1, 2];
+    let following = case.following.as_mut().expect("standbys follow");
+    (following.faults, following.chain) = (Vec::new(), Some(steps.to_vec()));
+    case
+}
+
+#[test]
+fn the_oracles_of_a_chain_find_planted_bugs() {
+    use ChainStep::{CutOff, Demote, Detach, Force, Promote, Wait, Wipe};
+    use base::probe::Mutant;
+
+    let behind = [CutOff(2, 0), CutOff(2, 1), Promote(1), Promote(0), Force(2)];
+    for (mutant, oracle, steps) in [
+        (Mutant::AdvisesDetach, "one-open", &[Wipe][..]),
+        (
+            Mutant::DetachedStaysInGroup,
+            "one-open",
+            &[Promote(1), Demote { cluster: 2, source: 1 }, Detach(2), Wait { ms: 3000 }],
+        ),
+        (Mutant::GenerationIgnoresTime, "one-open", &behind),
+        (Mutant::IgnoresFormerSource, "one-open", &[CutOff(1, 0), CutOff(1, 2), Force(1)]),
+    ] {
+        let case = chain(steps);
+        assert_eq!(Case::from_json(&case.to_json()).as_ref(), Ok(&case));
+        assert_eq!(run_twice(&case, Simulator::Event).failure, None, "{steps:?}");
+        base::probe::plant(Some(mutant));
+        let failure = run_case(&case, Simulator::Event, false).failure;
+        base::probe::plant(None);
+        assert_eq!(failure.map(|it| it.oracle), Some(oracle), "{mutant:?}");
+    }
+}
+
+/// The two began a new group, so the promoted standby took them for detached, and both standbys stayed open.
+#[test]
+fn a_standby_that_copies_its_emptied_source_stays_in_the_group() {
+    use ChainStep::{CutOff, Demote, Force, Wipe};
+    let demote = Demote { cluster: 2, source: 0 };
+    let case = chain(&[CutOff(1, 0), CutOff(1, 2), Force(1), Wipe, demote, Force(2)]);
+    let report = run_case(&case, Simulator::Event, false);
+    assert_eq!(report.failure, None);
+    assert_eq!(report.coverage.seen["sources wiped in a chain"], 1);
 }

@@ -432,6 +432,8 @@ named! {
         DetachedStaysInGroup => "detached_stays_in_group",
         /// A source hands over to a standby although another cluster has taken its place.
         HandsOverTwice => "hands_over_twice",
+        /// A standby whose source has lost its data is advised to detach, which leaves both open.
+        AdvisesDetach => "advises_detach",
         /// The status names no problem.
         HidesProblems => "hides_problems",
         /// A node that reaches no majority only reports that members are down, and stays ready.

@@ -186,7 +186,8 @@ fn fenced_problem(following: &Following, own: &str) -> Option<(Kind, String)> {
     let (former, more) = predecessors(following, Role::Fenced, Following::IS_FENCED)?;
     let text = format!(
         "the former source {former} has returned, and is fenced. It may have writes that this cluster lacks; back it \
-         up if you need them, and then run `quorate demote {former} --standby-of {own}` there, which discards them{more}"
+         up if you need them, and then run `quorate demote {former} --standby-of {own}` there, which discards \
+         them{more}"
     );
     Some((Kind::FormerSourceFenced, text))
 }

@@ -51,6 +51,37 @@ fn the_second_standby_is_not_promoted_beside_the_first() {
 }
 
 #[test]
+fn a_successor_that_was_detached_still_has_writes_that_the_other_standby_lacks() {
+    let ([mut source, first, second], [_, b, c]) = three();
+    source.kill(0);
+    run(&["promote", &b, "--force"], 0, "It fences");
+    send(&first, "SET k 2");
+    source.restart(0);
+    wait_for_status(&source, &format!("in favour of {b}"));
+    run(&["promote", &b, "--detach"], 0, "independent");
+    run(&["promote", &c], 1, &format!("quorate demote {c} --standby-of {b}"));
+    assert_closed(&second);
+}
+
+#[test]
+fn a_fenced_cluster_takes_over_from_a_successor_that_has_lost_its_disk() {
+    let ([mut source, mut first, _second], [a, b, c]) = three();
+    run(&["promote", &b], 0, "none was lost");
+    first.kill(0);
+    run(&["promote", &a, "--force"], 0, "It fences");
+    send(&source, "SET k 2");
+    first.restart(0);
+    wait_for_status(&first, &format!("in favour of {a}"));
+    source.kill(0);
+    fs::remove_dir_all(source.directory(0)).expect("it exists");
+    source.restart(0);
+    run(&["promote", &b, "--force"], 0, &format!("It fences {a}"));
+    wait_for_status(&source, &format!("in favour of {b}"));
+    run(&["promote", &c], 1, &format!("quorate demote {c} --standby-of {b}"));
+    assert_eq!(first.client(0).ask("GET k"), "1");
+}
+
+#[test]
 fn two_forced_promotions_end_at_their_first_contact() {
     let ([mut source, mut first, mut second], [a, b, c]) = three();
     source.kill(0);

@@ -72,6 +72,7 @@ pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
         cut_overs_ms: Vec::new(),
         faults: Vec::new(),
         standby: None,
+        chain: None,
     };
     // A cut-over gets far only if the copy is complete and current, which needs calm.
     let cut_overs = if chance.percent(25) {

@@ -11,6 +11,7 @@ mod absences;
 mod backups;
 mod brief;
 mod broken_link;
+mod chain;
 mod cluster;
 mod config;
 mod damaged_logs;
@@ -97,6 +98,11 @@ impl Case {
         let is_plain = options.with.is_empty() && !features.has_any(Options::NOT_IN_TURMOIL);
         if is_plain && !is_sized && lagging_disk::is_drawn(seed) {
             return lagging_disk::draw(seed);
+        }
+        let asks_for_more =
+            options.with.iter().any(|it| ![Feature::Following, Feature::Standby].contains(&it));
+        if features.has(Feature::Standby) && !asks_for_more && !is_sized && chain::is_drawn(seed) {
+            return chain::draw(seed);
         }
         let mut case = if features.has(Feature::Following) {
             following::draw(seed, features, nodes)

@@ -90,7 +90,7 @@ impl World<'_> {
         let nodes = self.case.cluster_of(node);
         self.log(format_args!("the nodes {nodes:?} start with empty disks"));
         nodes.clone().for_each(|id| self.scrap(id));
-        *self.raft_log(node) = RaftLog::default();
+        *self.raft_log(node) = RaftLog::new(self.case.following.is_some());
         self.archives.iter_mut().for_each(|archives| archives.on_replaced(node / nodes.len()));
         self.logged_writes[node / nodes.len()] = Writes::default();
         nodes.for_each(|id| self.install(id, founder(self.case, id)));

@@ -7,6 +7,7 @@ use super::{
     Spec,
     args::NOT_AN_INTEGER,
     follow_group,
+    follow_slots::{SLOTS_MOVE, slots_move},
     parse::{arity, word},
     run::words::Done,
     spec::{
@@ -17,23 +18,21 @@ use super::{
 };
 use crate::{
     store::strong::{
-        self, FENCE_STREAM, Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME,
-        STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing, StrongDb, share_an_address,
+        self, FENCE_STREAM, Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STAGED_STREAM,
+        STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing, StrongDb, share_an_address,
     },
     tx::Tx,
 };
 use base::{
     probe::{Mutant, planted},
     proto::{Args, integer, reply::ReplyWriter},
-    shards::{Phase, ShardId, ShardState, SlotSet},
+    shards::{ShardId, SlotSet},
 };
 
 pub(crate) const NOT_FOLLOWING: &str = "NOTFOLLOWING this cluster follows no source";
 const OTHER_EPOCH: &str = "CONFLICT this cluster has been promoted or demoted meanwhile";
 const BAD_SOURCE: &str = "ERR a source is described by one line of 1 to 512 bytes in UTF-8, without a user, a \
     password or @";
-pub(super) const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have yet to move; wait until SHARDS shows \
-    that this is done";
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "follow" -2 Server [] "" ""
@@ -175,18 +174,6 @@ fn become_standby(tx: &mut Tx<'_>, source: &str, epoch: u64) -> Done<'static> {
     follow_group::on_demoted(tx)
 }
 
-pub(super) fn slots_move(tx: &mut Tx<'_>) -> bool {
-    !tx.tables().metadata.shard_state().is_none_or(is_settled)
-}
-
-/// Whether a shard has exactly the slots that it is to have, and knows of no shard that joins or leaves.
-fn is_settled(shard_state: &ShardState) -> bool {
-    let ShardState { me, holding, assignment, .. } = shard_state;
-    assignment.shards.iter().all(|shard| shard.phase == Phase::Active)
-        && holding.released.is_none()
-        && shard_state.served() == assignment.targets.slots_of(*me)
-}
-
 fn set<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let field = match &word(args, 3).to_ascii_lowercase()[..] {
         b"check" => Following::CHECK,
@@ -208,6 +195,12 @@ fn set<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
 
 fn stop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let first = check_epoch(tx, args, 2)?;
+    // A promotion that gives up lifts its fence by a staged stream. Another one may have used that fence meanwhile.
+    if word(args, 2).starts_with(STAGED_STREAM.as_bytes())
+        && tx.following().standby_source().is_some()
+    {
+        return Err(Fixed(OTHER_EPOCH));
+    }
     match unmet_condition(tx, args, first)? {
         Some(error) if tx.following().is_on() => reply.error(error),
         _ => {

@@ -4,7 +4,7 @@
 
 use super::{
     CommandError::Fixed,
-    follow::{SLOTS_MOVE, slots_move},
+    follow_slots::{SLOTS_MOVE, slots_move},
     run::words::Done,
 };
 use crate::{
@@ -23,7 +23,7 @@ pub(super) fn merge(tx: &mut Tx<'_>, text: &[u8]) -> Done<'static> {
         return if may_join { store(tx, sent) } else { Ok(()) };
     };
     // A leader of an earlier release has opened the shard, and left the view as it was.
-    if !tx.following().is_on() && group.own().role == Role::Standby {
+    if !tx.following().is_on() && group.own().role != Role::Open {
         open(tx, &mut group);
     }
     if may_join || group.is_with(&sent) {

@@ -27,6 +27,7 @@ mod error;
 
 pub mod follow;
 mod follow_group;
+mod follow_slots;
 mod lookup;
 mod messages;
 mod parse;

@@ -56,12 +56,14 @@ pub enum Role {
 }
 
 impl Group {
-    /// Returns the view of a source that gets its first standby. `random` names the group and the source.
+    /// Returns the view of a source that gets its first standby. The group and the source are named after the source's
+    /// `identity`, so two standbys that begin at once found the same group.
     #[must_use]
-    pub fn found(random: u64, addresses: &str) -> Self {
+    pub fn found(identity: &str, addresses: &str) -> Self {
+        let id = xxh3_64(identity.as_bytes());
         let own = Peer { generation: FIRST_GENERATION, role: Role::Open, ..Peer::NEW };
-        let clusters = BTreeMap::from([(random, own)]);
-        let mut group = Self { id: random, joined: 0, own: random, clusters };
+        let clusters = BTreeMap::from([(id, own)]);
+        let mut group = Self { id, joined: 0, own: id, clusters };
         group.add_addresses(addresses);
         group
     }
@@ -69,10 +71,17 @@ impl Group {
     /// Returns the stored view, if there is one.
     #[must_use]
     pub fn of(following: &Following) -> Option<Self> {
+        if !following.has_fields() {
+            return None;
+        }
         let fields = (0..=CLUSTERS_MAX).map(|at| following.field(Self::field(at).as_bytes()));
-        Self::from_records(
-            fields.map_while(|it| str::from_utf8(it).ok().filter(|it| !it.is_empty())),
-        )
+        let records = fields.map_while(|it| str::from_utf8(it).ok().filter(|it| !it.is_empty()));
+        let mut group = Self::from_records(records)?;
+        // A leader of an earlier release demotes a cluster without changing its view.
+        if following.standby_source().is_some() {
+            group.set_role(Role::Standby);
+        }
+        Some(group)
     }
 
     /// Whether the stored view has a second cluster. This is cheap enough for every turn.
@@ -355,11 +364,13 @@ fn are_addresses(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use base::rng::Rng;
+
     use super::*;
 
     #[test]
     fn the_largest_view_fits_its_fields_and_keeps_the_open_cluster() {
-        let source = Group::found(u64::MAX, &"a".repeat(ADDRESSES_SIZE_MAX));
+        let source = Group::found("a", &"a".repeat(ADDRESSES_SIZE_MAX));
         let mut group = source.for_standby(None, "b:1", 0);
         for id in 1..100 {
             group.learn(&source.for_standby(None, "c:1", id));
@@ -378,6 +389,48 @@ mod tests {
         assert_eq!(Group::of(&following).as_ref(), Some(&group));
         assert_eq!(Group::parse(&format!("{group}|ff 0 0 open d:1")), None);
         assert_eq!(Group::parse(&group.to_string()), Some(group));
+    }
+
+    #[test]
+    fn a_cluster_that_an_earlier_release_has_demoted_fences_no_other() {
+        let mut source = Group::found("a", "a:1");
+        let mut promoted = source.for_standby(None, "b:1", 8);
+        promoted.promote(0);
+        let mut following = Following::default();
+        for (name, value) in promoted.fields() {
+            following.replace(name.as_bytes(), value.as_bytes());
+        }
+        following.replace(Following::EPOCH, &2_u64.to_le_bytes());
+        following.replace(b"", b"quorate://a:1");
+        source.learn(&Group::of(&following).expect("it is stored"));
+        assert_eq!(source.successor(), None);
+    }
+
+    #[test]
+    fn every_mutation_of_a_view_is_refused_or_can_be_merged_and_stored() {
+        let sample =
+            "1 0 2|2 5 1 fenced a:1,b:1|3 18446744073709551615 9 open c:1|4 0 2 standby d:1";
+        let (valid, mut rng) = (Group::parse(sample).expect("it is valid"), Rng::new(1));
+        let mut accepted = 0;
+        for _ in 0..20_000 {
+            let mut bytes = sample.as_bytes().to_vec();
+            for _ in 0..=rng.below(3) {
+                let at = rng.below(bytes.len() as u64) as usize;
+                let new = b"01234f |,:@\n\xc3".get(rng.below(16) as usize).copied();
+                bytes.splice(at..=at, new);
+            }
+            let Some(mut other) = Group::parse(&String::from_utf8_lossy(&bytes)) else { continue };
+            accepted += 1;
+            let mut own = valid.clone();
+            own.learn(&other);
+            own.update(other.clone());
+            other.promote(0);
+            for group in [own.for_standby(Some(&other), "e:1", 5), own, other] {
+                assert!(group.successor().is_none_or(|it| it.role == Role::Open));
+                assert_eq!(Group::parse(&group.to_string()), Some(group));
+            }
+        }
+        assert!(accepted > 1000, "{accepted}");
     }
 
     #[test]
@@ -400,7 +453,7 @@ mod tests {
     #[test]
     fn new_addresses_push_out_old_ones_but_the_first() {
         let name = |number: usize| format!("{number:050}:1");
-        let mut group = Group::found(1, &name(0));
+        let mut group = Group::found("a", &name(0));
         for number in 1..6 {
             group.add_addresses(&name(number));
         }

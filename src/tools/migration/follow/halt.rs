@@ -1,11 +1,16 @@
 //! Why the streams stop, which decides what happens next.
 
+use base::probe::{Mutant, planted};
 use tool::Failure;
 
-/// The choices of a standby whose source has lost data. Neither leaves both open.
-pub(super) const KEEP_STANDBY: &str = "run `quorate promote --force` to keep the copy, take writes and fence the \
-    source, which alone has the writes that it took since. Or run `quorate demote`, which discards the copy for the \
-    source's data";
+/// Returns the choices of a standby whose source has lost data. Neither leaves both open.
+pub(super) fn advice_for_standby() -> String {
+    let flag = if planted(Mutant::AdvisesDetach) { "--detach" } else { "--force" };
+    format!(
+        "run `quorate promote {flag}` to keep the copy, take writes and fence the source. The copy lacks the writes \
+         that the source has taken since. Or run `quorate demote`, which discards the copy for the source's data"
+    )
+}
 
 #[derive(Debug)]
 pub(crate) enum Halt {
@@ -34,7 +39,8 @@ impl Halt {
     pub(super) fn needs_consent(why: &str) -> Self {
         Self::refused(format!(
             "{why}. The source may have lost its data, and a new copy would delete that here too. At a standby, \
-             {KEEP_STANDBY}. At the target of an import, `quorate promote --detach` keeps the copy and takes writes"
+             {}. At the target of an import, `quorate promote --detach` keeps the copy and takes writes",
+            advice_for_standby()
         ))
     }
 

@@ -6,7 +6,7 @@ use tool::{Failure, output::keys};
 
 use super::{
     copy::Loaded,
-    halt::KEEP_STANDBY,
+    halt::advice_for_standby,
     selection::Selection,
     source::Primary,
     status::{self, ShardStatus},
@@ -104,7 +104,7 @@ pub(super) fn check(
         " in an incomplete copy"
     };
     let advice = match shards[0].standby_source() {
-        Some(_) => format!("So {KEEP_STANDBY}"),
+        Some(_) => format!("So {}", advice_for_standby()),
         None => "To keep it and take writes, run `quorate promote --detach`".to_owned(),
     };
     Err(Failure::Refused(format!(

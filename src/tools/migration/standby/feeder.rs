@@ -95,7 +95,7 @@ impl Feeder<'_> {
             cluster.call(&["FOLLOW", "START", &description, &epoch.to_string()])?;
             return Ok(());
         }
-        let (node, at_source, options) = find_source()?;
+        let (mut node, at_source, options) = find_source()?;
         if shards[0].positions.is_empty()
             && at_source.iter().any(|it| it.standby_source().is_some())
         {
@@ -109,6 +109,10 @@ impl Feeder<'_> {
                 "{} is a standby itself. Repeat its `quorate promote` if that was interrupted. {advice}",
                 node.address
             )));
+        }
+        // A demoted cluster can be promoted before it has a copy, and must not fence the group of an earlier source.
+        if shards[0].positions.is_empty() {
+            group::join(&mut node, cluster)?;
         }
         let source = open_source(&node.address, &options)?;
         drop(node.connection);

@@ -1,4 +1,4 @@
-//! Carries the views of a [`Group`] between its clusters. A cluster fences itself when a view shows that it is outdated.
+//! Carries the views of a [`Group`] between its clusters. A cluster fences itself when it is shown to be outdated.
 //!
 //! A standby exchanges views with its source. A cluster that has been promoted, and `quorate promote`, do so with all.
 
@@ -68,8 +68,8 @@ pub(super) fn visit(
     }))
 }
 
-/// Lets `cluster`, which has these `shards`, and its contacts learn from each other. A contact that fails is replaced by
-/// its failure.
+/// Lets `cluster`, which has these `shards`, and its contacts learn from each other. A contact that fails is replaced
+/// by its failure.
 pub(super) fn exchange(
     cluster: &mut LeaderClient<'_>,
     shards: &mut Vec<ShardStatus>,
@@ -90,8 +90,8 @@ pub(super) fn exchange(
     learn(cluster, shards, contacts.iter().flatten().filter_map(|it| view(&it.shards)))
 }
 
-/// Makes a standby a member of the group of its source, and exchanges their views. `source` must have shown that it is
-/// the cluster that was copied.
+/// Makes a standby a member of the group of its source, and exchanges their views. If the standby has a copy, `source`
+/// must have shown that it is the cluster that was copied.
 pub(super) fn join(source: &mut Remote, standby: &mut LeaderClient<'_>) -> Result<(), Failure> {
     match try_to_join(source, standby) {
         // An earlier release knows no groups, and a full disk takes no changes. The copy is up to date all the same.
@@ -112,7 +112,7 @@ fn try_to_join(source: &mut Remote, standby: &mut LeaderClient<'_>) -> Result<()
     let mut shards = status::fetch(standby)?;
     let Some(stored) = shards[0].standby_source().map(str::to_owned) else { return Ok(()) };
     let mut at_source = parse(&source.call(&["FOLLOW", "STATUS"])?)?;
-    let mut theirs = view(&at_source).unwrap_or_else(|| Group::found(runtime::random(), &stored));
+    let mut theirs = view(&at_source).map_or_else(|| first_view(source, &stored, &shards), Ok)?;
     add_members(&mut theirs, addresses::members(source)?);
     tell(&mut |words| source.request(words), &mut at_source, &theirs)?;
     let Some(mut theirs) = view(&at_source) else { return Ok(()) };
@@ -134,7 +134,26 @@ fn try_to_join(source: &mut Remote, standby: &mut LeaderClient<'_>) -> Result<()
         exchange(standby, &mut shards, &mut contacts)?;
     }
     view(&shards).iter().for_each(|own| theirs.learn(own));
-    tell(&mut |words| source.request(words), &mut at_source, &theirs)
+    tell(&mut |words| source.request(words), &mut at_source, &theirs)?;
+    // Of two standbys that join at once, the later one thus knows the other, even if the source is lost now.
+    learn(standby, &mut shards, view(&at_source).into_iter())
+}
+
+/// Returns the view for a source that has none. One that has lost its disks returns to the group of its standby, which
+/// has these `shards`. In a new group the standby would look detached, and could be promoted beside the open cluster.
+fn first_view(
+    source: &mut Remote,
+    addresses: &str,
+    shards: &[ShardStatus],
+) -> Result<Group, Failure> {
+    if let Some(own) = view(shards).filter(|it| it.others().any(|peer| peer.is_at(addresses))) {
+        let mut theirs = own.for_standby(None, addresses, runtime::random());
+        theirs.set_role(Role::Open);
+        return Ok(theirs);
+    }
+    let info = source.call(&["INFO", "server"])?;
+    let identity = info.info_field("cluster_identity").map(str::to_owned);
+    Ok(Group::found(&identity.unwrap_or_else(|| runtime::random().to_string()), addresses))
 }
 
 /// Keeps the addresses of a cluster up to date while its members are replaced.

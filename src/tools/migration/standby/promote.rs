@@ -96,7 +96,8 @@ impl Promote {
                 return Err(Failure::Remote(self.overtaken(successor)));
             }
             found = Err(Failure::Remote(format!(
-                "{successor} was open. It is fenced as soon as it is reached, and {nodes} may lack its writes"
+                "{nodes} may lack the writes of {successor}, which has taken the place of its source. Unless that was \
+                 detached, it is fenced as soon as it is reached"
             )));
         }
         let failure = match found.and_then(|found| self.switch(standby, &shards, found, &options)) {
@@ -135,9 +136,9 @@ impl Promote {
     fn overtaken(&self, successor: &str) -> String {
         let nodes = &self.nodes;
         format!(
-            "{successor} is the open cluster, and {nodes} does not follow it, so nothing was changed. First run \
-             `quorate demote {nodes} --standby-of {successor}`, which replaces the data of {nodes}. If {successor} is \
-             lost, add --force to give up the writes that only it has"
+            "{successor} has taken the place of the source of {nodes}, so nothing was changed. First run `quorate \
+             demote {nodes} --standby-of {successor}`, which discards the writes that only {nodes} has. If \
+             {successor} is lost, add --force to give up the writes that only that one has"
         )
     }
 

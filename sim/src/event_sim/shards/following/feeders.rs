@@ -5,7 +5,7 @@
 
 use std::{mem, sync::Arc};
 
-use node::FeederTask;
+use node::{FeederFailures, FeederTask};
 
 use super::{
     machine::Machine,
@@ -71,6 +71,7 @@ impl<'a> Feeders<'a> {
                 if old.task == task {
                     continue;
                 }
+                node.set_feeder_failures(FeederFailures::default());
                 old.task = None;
                 old.own.end();
                 old.machine.leave_node(world);
@@ -102,7 +103,7 @@ impl<'a> Feeders<'a> {
 
     pub(super) fn run(&mut self, world: &mut World<'_>) -> Result<(), Failure> {
         self.update(world);
-        for Feeder { node, task, machine, .. } in &mut self.all {
+        for Feeder { node, task, own, machine, .. } in &mut self.all {
             if world.net.frozen[*node] {
                 continue;
             }
@@ -111,6 +112,12 @@ impl<'a> Feeders<'a> {
                 machine.planned.append(&mut self.planned);
             }
             machine.run(world)?;
+            if let Some(node) = world.hosts[*node].node.as_mut().filter(|_| task.is_some()) {
+                node.set_feeder_failures(FeederFailures {
+                    work: own.failure().clone(),
+                    login: None,
+                });
+            }
             self.planned.append(&mut machine.planned);
             self.injected += mem::take(&mut machine.injected);
             self.has_seen_oom |= machine.has_seen_oom;

@@ -112,14 +112,17 @@ impl<'a> Machine<'a> {
         !self.active.is_empty()
     }
 
+    pub(super) fn may_start(&self, world: &World<'_>) -> bool {
+        !self.is_running() && world.now_us() >= self.may_start_at && !self.has(ToolFaultKind::Kill)
+    }
+
     /// Starts the tool, unless it runs or has only just ended. Returns whether it did.
     pub(super) fn maybe_start(
         &mut self,
         world: &World<'_>,
         program: impl FnOnce() -> Program,
     ) -> bool {
-        if self.is_running() || world.now_us() < self.may_start_at || self.has(ToolFaultKind::Kill)
-        {
+        if !self.may_start(world) {
             return false;
         }
         let (tool, program) = (self.tool, program());

@@ -158,7 +158,9 @@ impl<'a> Operator<'a> {
             self.roles.promoted = Some(side);
             return true;
         }
-        let program = || programs::promote(world.case, self.following, side, force);
+        let flags: &[&str] = if force { &["--force"] } else { &[] };
+        let program =
+            || programs::promote(self.following, programs::addresses(world.case, side), flags);
         if self.promote.maybe_start(world, program) {
             self.roles.promoted = None;
             hurry_some(writers, world, self.setup);
@@ -231,7 +233,9 @@ impl<'a> Operator<'a> {
         // The sessions use the source, and expect it to keep their writes.
         world.sessions.cancel_planned();
         if !self.demote.has_succeeded && world.sessions.are_done() {
-            self.demote.maybe_start(world, || programs::demote(world.case, self.following));
+            let [source, target] =
+                [Side::Source, Side::Target].map(|side| programs::addresses(world.case, side));
+            self.demote.maybe_start(world, || programs::demote(self.following, source, target));
         }
         self.demote.has_succeeded
     }

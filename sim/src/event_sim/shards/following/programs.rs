@@ -3,7 +3,7 @@
 use std::{
     io,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -33,6 +33,8 @@ pub(super) type Program = Box<dyn FnOnce() -> Result<(), Failure> + Send>;
 #[derive(Debug, Default)]
 pub(super) struct OwnNode {
     has_ended: AtomicBool,
+    /// Why the feeder does not get on.
+    failure: Mutex<Option<String>>,
 }
 
 /// `quorate import SOURCE --to TARGET`, with `--follow` or `--cut-over`.
@@ -70,28 +72,20 @@ pub(super) fn import(case: &Case, following: &Following, tool: Tool) -> Program 
     })
 }
 
-/// `quorate promote --json`.
-pub(super) fn promote(case: &Case, following: &Following, side: Side, force: bool) -> Program {
-    let (nodes, login) = (addresses(case, side), login(following));
+/// `quorate promote NODES --json`, with `flags`.
+pub(super) fn promote(following: &Following, nodes: String, flags: &[&str]) -> Program {
+    let [force, detach] = ["--force", "--detach"].map(|flag| flags.contains(&flag));
+    let login = login(following);
     Box::new(move || {
         let (nodes, source_login) = (Targets::parse(&nodes)?, login.clone());
-        Promote {
-            nodes,
-            force,
-            detach: false,
-            max_pause: MAX_PAUSE,
-            json: true,
-            login,
-            source_login,
-        }
-        .run()
+        Promote { nodes, force, detach, max_pause: MAX_PAUSE, json: true, login, source_login }
+            .run()
     })
 }
 
-/// `quorate demote SOURCE --standby-of TARGET --yes`.
-pub(super) fn demote(case: &Case, following: &Following) -> Program {
-    let (nodes, login) = (addresses(case, Side::Source), login(following));
-    let standby_of = addresses(case, Side::Target);
+/// `quorate demote NODES --standby-of STANDBY_OF --yes`.
+pub(super) fn demote(following: &Following, nodes: String, standby_of: String) -> Program {
+    let login = login(following);
     Box::new(move || {
         let (nodes, standby_of) = (Targets::parse(&nodes)?, Targets::parse(&standby_of)?);
         let source_login = login.clone();
@@ -121,6 +115,10 @@ pub(super) fn feeder(
 }
 
 impl OwnNode {
+    pub(super) fn failure(&self) -> MutexGuard<'_, Option<String>> {
+        self.failure.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn end(&self) {
         self.has_ended.store(true, Ordering::Relaxed);
     }
@@ -139,10 +137,16 @@ impl Connector for OwnNode {
 
 impl Observer for OwnNode {
     fn on_progress(&self, text: &str) {
+        self.on_success();
         print(format_args!("{text}\n"));
     }
 
+    fn on_success(&self) {
+        *self.failure() = None;
+    }
+
     fn on_failure(&self, text: &str) {
+        *self.failure() = Some(text.to_owned());
         warn(format_args!("{text}"));
     }
 }
@@ -152,10 +156,14 @@ fn login(following: &Following) -> ConnectOptions {
 }
 
 /// Returns the addresses of the first cluster of a side.
-fn addresses(case: &Case, side: Side) -> String {
-    Vec::from_iter(case.cluster_of(case.nodes_of(side).start).map(main_address)).join(",")
+pub(super) fn addresses(case: &Case, side: Side) -> String {
+    addresses_of_cluster(case, case.nodes_of(side).start)
 }
 
-fn main_address(node: usize) -> String {
+pub(super) fn addresses_of_cluster(case: &Case, node: usize) -> String {
+    Vec::from_iter(case.cluster_of(node).map(main_address)).join(",")
+}
+
+pub(super) fn main_address(node: usize) -> String {
     address(port_of(Port::Main, node)).to_string()
 }

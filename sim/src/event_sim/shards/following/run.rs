@@ -31,11 +31,11 @@ use crate::{
 };
 
 /// Timeout for each stage of a run. The tool may wait 60 s for a machine that has lost power.
-const TIMEOUT: u64 = 100_000 * MS;
+pub(super) const TIMEOUT: u64 = 100_000 * MS;
 /// Interval at which a run checks whether a stage is complete, and at which the operator acts.
-const POLL_INTERVAL: u64 = 50 * MS;
+pub(super) const POLL_INTERVAL: u64 = 50 * MS;
 /// Maximum duration of a round.
-const ROUND_MAX: u64 = 10 * MS;
+pub(super) const ROUND_MAX: u64 = 10 * MS;
 /// Time for requests that were held back to arrive and take effect.
 const LATE_SPAN: u64 = 500 * MS;
 
