@@ -110,6 +110,20 @@ fn an_import_evicts_only_whole_keys_that_the_policy_allows_and_counts_them() {
 }
 
 #[test]
+fn a_small_cache_evicts_nothing_for_the_pages_of_its_program() {
+    let place = Place::new();
+    let _server = place.start(&format!("{LIMITED} --maxmemory-policy allkeys-lru"));
+    assert_eq!(place.fill("k", 5000, ""), 5000);
+    let info = Client::connect(place.port).info("memory");
+    let data_limit = info.lines().find_map(|line| line.trim().strip_prefix("data_limit:"));
+    let data_limit: usize = data_limit.and_then(|it| it.parse().ok()).expect("a number");
+    wait_until("a cache that fills the limit of its data", || {
+        place.fill("more", 500, "");
+        place.key_count() * SIZE > data_limit / 100 * 95
+    });
+}
+
+#[test]
 fn expired_values_of_the_eventual_database_do_not_fill_a_start() {
     let mut nodes = Nodes::start_with(1, &["--max-process-memory", "128mb", "--fsync", "everysec"]);
     nodes.db = 2;

@@ -17,6 +17,13 @@ const PURGE_EVERY: Duration = Duration::from_millis(500);
 /// More bytes than any address space has.
 const IMPOSSIBLE_SIZE: usize = usize::MAX / 4;
 
+/// Returns the resident bytes of this process, where the pages of the program count up to `program_max`. The system can
+/// take back the others.
+pub(crate) fn needed_bytes(program_max: u64) -> Option<u64> {
+    let (anonymous, of_files) = system::resident_parts()?;
+    Some(anonymous + of_files.min(program_max))
+}
+
 /// A thread that returns free memory to the system, until this is dropped.
 ///
 /// Freeing a block is quick, but returning its pages takes about 200 ms for each GiB. mimalloc does that a second after

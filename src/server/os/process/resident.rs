@@ -21,6 +21,9 @@ const MEASURE_EVERY: Millis = Millis(10);
 /// The same in the last eighth of the limit, where a few turns can take what is left.
 const MEASURE_NEAR_LIMIT_EVERY: Millis = Millis(1);
 const NEAR_LIMIT_PART: u64 = 8;
+/// The pages of the program count up to the limit divided by this, so that a small cache evicts no keys for code that
+/// has run once.
+const PROGRAM_PART: u64 = 8;
 /// How often the limits are read. That of a container can change while it runs.
 const LIMITS_EVERY: Millis = Millis(5000);
 /// In the upper half of the limit, the loop itself returns free memory whenever the process has grown by what was left
@@ -89,8 +92,8 @@ impl ResidentMemory {
             return;
         }
         self.measure_at = now.mono + MEASURE_EVERY;
-        let Some(mut resident) = memory::resident_bytes().0 else { return };
         let limit = node.settings().process_limit;
+        let Some(mut resident) = memory::needed_bytes(limit / PROGRAM_PART) else { return };
         self.lowest = self.lowest.min(resident);
         let growth_max =
             (limit.saturating_sub(self.lowest) / GROWTH_PART).max(limit / GROWTH_MIN_PART);
@@ -98,7 +101,7 @@ impl ResidentMemory {
         if has_grown || node.evicts_for_memory() {
             // The loop can free memory faster than the purger returns it, so here it waits.
             memory::purge();
-            resident = memory::resident_bytes().0.unwrap_or(resident);
+            resident = memory::needed_bytes(limit / PROGRAM_PART).unwrap_or(resident);
             self.lowest = resident;
         } else if node.waits_for_memory() {
             self.purger.hurry();

@@ -14,7 +14,7 @@ const STEP_MAX: u64 = 8 << 20;
 const GROWTH_PART: u64 = 8;
 /// [`memory_left`] returns no free memory while the process has less than the limit divided by this.
 const PURGE_PART: u64 = 8;
-/// The pages of the program count up to the limit divided by this. The system can take back the others.
+/// The pages of the program count up to the limit divided by this. Loading runs little of it.
 const PROGRAM_PART: u64 = 32;
 /// Files of at least this many bytes are loaded into huge pages. They speed up the replay, and every later access to
 /// the loaded data.
@@ -93,8 +93,7 @@ impl<'a> Replay<'a> {
 
 /// Returns the bytes that the process needs of `limit`, or 0 if the system does not tell.
 fn resident_under(limit: u64) -> u64 {
-    let (anonymous, of_files) = crate::system::resident_parts().unwrap_or_default();
-    anonymous + of_files.min(limit / PROGRAM_PART)
+    memory::needed_bytes(limit / PROGRAM_PART).unwrap_or(0)
 }
 
 /// Returns the bytes that the process leaves of `limit`. Unless it is far from that, it first returns its free memory.
