@@ -280,7 +280,9 @@ fn the_directory_of_a_shard_is_a_part_without_the_keys_that_are_on_their_way() {
         expect_refusal(&quorate(&args), 2, &["only member of a shard", "--cold-start"]);
     }
     assert!(
-        run(&["backup", &directory, &path(&second, "rest")]).stdout.contains("damage has destroyed")
+        run(&["backup", &directory, &path(&second, "rest")])
+            .stdout
+            .contains("damage has destroyed")
     );
     let process = Process::start(&with("--cold-start"));
     second.adopt(0, process);

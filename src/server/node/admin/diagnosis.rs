@@ -21,6 +21,7 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
+    record::Db,
     time::{Millis, Now},
 };
 use cluster::{Advice, Remedy, Who};
@@ -535,14 +536,15 @@ fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, Advice)>; 2] {
 }
 
 /// Describes the problem if this node has no usable leader. Requests wait for an election, so an election that ends
-/// before their deadline is not a problem. A node that has never had a leader is not ready from its start. A
-/// missing majority is reported as a different problem.
+/// before their deadline is not a problem. A node that has never had a leader is not ready from its start, unless it is
+/// alone and has no keys of an earlier release to import. A missing majority is reported as a different problem.
 fn leader_problem(node: &Node, now: Now) -> Option<Advice> {
     let (leader, is_founded) = (node.raft().leader(), node.strong.log().import().is_done());
     let cannot_commit =
         leader.and_then(|id| node.peers.get(id)).is_some_and(|peer| peer.health.cannot_commit());
+    let starts_at_once = node.members.len() == 1 && !node.databases().holds(Db::STRONG);
     let is_late = node.monitoring.is_leader_overdue(now.mono, &node.setup.timing)
-        || (node.monitoring.stats.leaderless_since.is_some() && !is_founded)
+        || (node.monitoring.stats.leaderless_since.is_some() && !is_founded && !starts_at_once)
         || cannot_commit;
     if !is_late || !node.cluster.votes() || !node.peers.have_quorum() {
         return None;
