@@ -301,7 +301,7 @@ fn a_backup_and_a_single_node_use_the_history_of_a_damaged_or_missing_checkpoint
 }
 
 #[test]
-fn a_backup_that_accepts_the_loss_invents_no_value() {
+fn a_backup_or_a_repair_that_accepts_the_loss_invents_no_value() {
     let mut nodes = Nodes::start(1);
     let mut client = nodes.client(0);
     let large = format!("SET lost value-to-damage-{}", "v".repeat(LARGE));
@@ -316,8 +316,12 @@ fn a_backup_that_accepts_the_loss_invents_no_value() {
     expect_refusal(&refused, 2, &["is damaged", "--accept-loss"]);
     let (report, saved) = save(&nodes, 0, &["--accept-loss", "--json"]);
     assert!(report.contains(r#""consistent":false"#), "{report}");
-    let replies = ["GET a", "GET lost", "GET c"].map(|request| saved.client(0).ask(request));
-    assert_eq!(replies, ["1", "Not Found", "3"]);
+    let args = [nodes.args(0), vec!["--repair".to_owned()]].concat();
+    nodes.adopt(0, Process::start(&args));
+    for nodes in [saved, nodes] {
+        let replies = ["GET a", "GET lost", "GET c"].map(|request| nodes.client(0).ask(request));
+        assert_eq!(replies, ["1", "Not Found", "3"]);
+    }
 }
 
 #[test]

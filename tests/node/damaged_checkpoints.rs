@@ -97,3 +97,30 @@ fn the_members_go_on_from_the_rest_of_a_checkpoint_if_all_are_damaged() {
         assert_eq!([0, 1, 2].map(|node| ask(&mut cluster, node, "GET last")), ["2"; 3]);
     }
 }
+
+#[test]
+fn a_single_node_fills_no_lost_string_with_zeros_but_keeps_its_later_writes() {
+    let limits = Limits { checkpoint_slice: 300, ..Setup::default().limits };
+    let cluster = &mut Cluster::new(Setup { limits, nodes: 1, ..Setup::default() });
+    let all = |cluster: &mut Cluster, command: &str, value: &str| {
+        Vec::from_iter((0..KEYS).map(|key| ask(cluster, 0, &format!("{command} k{key} {value}"))))
+    };
+    all(cluster, "SET", VALUE);
+    assert_eq!(ask(cluster, 0, "SAVE"), "OK");
+    assert_eq!(all(cluster, "APPEND", "+"), ["41"; KEYS]);
+    cluster.crash(0);
+    cluster.disk_mut(0).damage_checkpoint(4);
+    // Without a new checkpoint, the second start replays the gap again.
+    cluster.block_checkpoints(0, true);
+    cluster.restart(0);
+    assert_eq!(ask(cluster, 0, "SETRANGE new 9 x"), "10");
+    for _ in 0..2 {
+        let mut values = all(cluster, "GET", "");
+        values.sort();
+        values.dedup();
+        assert_eq!(values, [format!("{VALUE}+"), "Not Found".to_owned()]);
+        assert_eq!(ask(cluster, 0, "STRLEN new"), "10");
+        cluster.crash(0);
+        cluster.restart(0);
+    }
+}

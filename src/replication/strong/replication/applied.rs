@@ -38,10 +38,8 @@ pub(super) struct Applied {
     pub(super) has_standby: bool,
     /// Number of committed changes that are not in a checkpoint yet.
     pub(super) unsaved: u64,
-    /// After a gap in the replayed log, the last entry that may belong to a request whose first pieces are lost.
-    maybe_partial: Option<Index>,
-    /// Whether the tables are what is left of a damaged checkpoint.
-    pub(super) lacks_keys: bool,
+    /// The last entry that may build on changes which a repair has lost, or 0.
+    pub(super) follows_loss_up_to: Index,
 }
 
 /// The position of an entry whose changes can't be decoded.
@@ -52,16 +50,6 @@ impl Applied {
     /// Returns the state for tables that hold a snapshot ending at entry `last`.
     pub(super) fn at(last: Position, tables: &Tables, import: Import) -> Self {
         Self { committed: last, savepoint: tables.savepoint(), import, ..Self::default() }
-    }
-
-    /// Returns the state for a replay that goes on after the entry `last`, which a repair has lost.
-    pub(super) fn after_gap(last: Position, tables: &Tables, import: Import) -> Self {
-        Self { maybe_partial: Some(last.index), ..Self::at(last, tables, import) }
-    }
-
-    /// Records that the replay has read the log up to `last`.
-    pub(super) fn on_replayed(&mut self, last: Index) {
-        self.maybe_partial = self.maybe_partial.map(|_| last);
     }
 
     pub(super) const fn committed(&self) -> Position {
@@ -101,8 +89,7 @@ impl Applied {
             let (at, was_done) = (Position { term: entry.term, index }, self.import.is_done());
             let mut time_ms =
                 self.last_time_ms().filter(|_| !matches!(entry.payload, Payload::Data(_)));
-            let lacks_keys = self.lacks_keys;
-            let follows_loss = lacks_keys || self.maybe_partial.is_some_and(|last| index <= last);
+            let follows_loss = index <= self.follows_loss_up_to;
             let on_note = |tables: &mut Tables, note: &[u8]| match Note::decode(note) {
                 Some(Note::Import(import)) => self.import = import,
                 Some(Note::Standby { is_registered }) => self.has_standby = is_registered,
@@ -116,7 +103,7 @@ impl Applied {
             // A large request takes effect with its last entry, which has the changes of all its pieces (L13).
             if let Payload::Data(changes) = &entry.payload {
                 if follows_loss {
-                    apply_after_loss(changes.whole(), lacks_keys, tables, on_note);
+                    apply_after_loss(changes.whole(), tables, on_note);
                 } else if !tables.apply_all(changes.whole(), on_note) {
                     return Err(Unreadable(at));
                 }
@@ -192,12 +179,11 @@ pub const fn changes_between(before: Version, after: Version) -> u64 {
     if before >> 64 == after >> 64 { after.saturating_sub(before) as u64 } else { after as u64 }
 }
 
-/// Applies an entry that follows damage, unless it is only the end of a large request. With `lacks_keys` it leaves out
+/// Applies an entry that follows damage, unless it is only the end of a large request. It leaves out
 /// the changes that would fill a lost string with zeros.
 #[cold]
 fn apply_after_loss(
     changes: &[u8],
-    lacks_keys: bool,
     tables: &mut Tables,
     mut on_note: impl FnMut(&mut Tables, &[u8]),
 ) {
@@ -207,7 +193,7 @@ fn apply_after_loss(
     for change in Change::all(changes).flatten() {
         match change {
             Change::Note(note) => on_note(tables, note),
-            _ if lacks_keys && lacks_base(tables, change) => tables.skipped += 1,
+            _ if lacks_base(tables, change) => tables.skipped += 1,
             _ => tables.apply_at(change, None),
         }
     }

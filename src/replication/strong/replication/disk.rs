@@ -13,7 +13,7 @@ use crate::{
 use base::{record::Version, time::Instant};
 use data::store::strong::Tables;
 use log::Entry;
-use raft::{Position, Record, Snapshot};
+use raft::{DataLoss, Position, Record, Snapshot};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Disk {
@@ -24,6 +24,10 @@ pub struct Disk {
     /// Reassembles the large changes of a checkpoint that is loaded without a [`SnapshotReader`].
     joiner: Joiner,
     pub detached: Detached,
+    /// Whether the replay has passed the end of the snapshot.
+    is_past_snapshot: bool,
+    /// Whether changes are missing before the entries that are being replayed, and the leader that made them had those.
+    lacks_changes: bool,
     /// Whether databases 1 and 2 are strong according to the log.
     pub were_all_strong: bool,
     /// Whether Raft records were handed to the disk and are not durable yet.
@@ -56,6 +60,8 @@ impl Disk {
             log.raft
                 .restore_term_starts(part.as_ref().and_then(Part::term_starts).unwrap_or_default());
         }
+        self.lacks_changes &= !starts_anew(part.as_ref());
+        self.is_past_snapshot |= matches!(part, Some(Part::End { .. } | Part::Raft(_)));
         match (part, &mut log.content) {
             (Some(Part::Raft(record)), _) => {
                 self.drop_backup(log, tables);
@@ -63,9 +69,11 @@ impl Disk {
                 let fits = log.raft.restore(record.clone()).is_ok();
                 self.detached.replay(&record, is_alone || (fits && log.is_whole()));
                 if !fits && (is_alone || matches!(log.content, Content::Damaged)) {
-                    skip_gap(record, log, tables);
+                    self.lacks_changes |= skip_gap(record, log, tables);
                 }
-                log.applied.on_replayed(log.raft.last().index);
+                if is_alone && self.lacks_changes {
+                    log.applied.follows_loss_up_to = log.raft.last().index;
+                }
                 log.replay(tables);
                 log.raft.compact(log.committed().index);
             }
@@ -95,6 +103,12 @@ impl Disk {
                 log.content = Content::Damaged;
             }
         }
+    }
+
+    /// Replays the mark of frames that a repair has left out.
+    pub fn on_gap(&mut self) {
+        self.lacks_changes |= !self.is_past_snapshot;
+        self.detached.on_gap();
     }
 
     /// Discards a backup that has not been adopted, because the cluster has data of its own.
@@ -161,13 +175,23 @@ fn begin_loading(head: Head, log: &mut RaftLog, tables: &mut Tables) {
     }
 }
 
-/// Continues the replay with `record` after a gap in the log, as if the missing entries had no changes.
-fn skip_gap(record: Record, log: &mut RaftLog, tables: &mut Tables) {
-    if let Record::Entry { previous: last, .. } = record {
-        let _ = log.raft.restore(Record::Commit(log.raft.last()));
-        log.replay(tables);
-        let _ = log.raft.restore(Record::Snapshot(snapshot_at(last, log)));
-        log.applied = Applied::after_gap(last, tables, log.import());
-        let _ = log.raft.restore(record);
+/// Whether the changes after `part` need none that was lost before it. That holds for a new snapshot, and for the
+/// record with which a single node accepts its loss: it makes its later changes to what is left.
+fn starts_anew(part: Option<&Part<'_>>) -> bool {
+    match part {
+        Some(Part::Raft(Record::Promise(promise))) => promise.data_loss == DataLoss::Accepted,
+        part => matches!(part, Some(Part::Begin(_) | Part::Backup(_))),
     }
+}
+
+/// Continues the replay with `record` after a gap in the log, as if the missing entries had no changes. Returns false
+/// if the record is no entry.
+fn skip_gap(record: Record, log: &mut RaftLog, tables: &mut Tables) -> bool {
+    let Record::Entry { previous: last, .. } = record else { return false };
+    let _ = log.raft.restore(Record::Commit(log.raft.last()));
+    log.replay(tables);
+    let _ = log.raft.restore(Record::Snapshot(snapshot_at(last, log)));
+    log.applied = Applied::at(last, tables, log.import());
+    let _ = log.raft.restore(record);
+    true
 }

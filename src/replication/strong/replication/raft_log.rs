@@ -318,8 +318,11 @@ impl RaftLog {
 
     /// Applies the committed entries during the replay at startup, which ignores their notes.
     pub(super) fn replay(&mut self, tables: &mut Tables) {
-        self.applied.lacks_keys = matches!(self.content, Content::Damaged);
-        if self.is_whole() || self.applied.lacks_keys {
+        let is_damaged = matches!(self.content, Content::Damaged);
+        if is_damaged {
+            self.applied.follows_loss_up_to = self.raft.last().index;
+        }
+        if self.is_whole() || is_damaged {
             let outcome = self.applied.follow(&self.raft, tables, |_, _, _| {});
             while self.applied.poll_flush().is_some() {}
             self.check_applied(outcome);

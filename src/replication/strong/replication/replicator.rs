@@ -84,7 +84,7 @@ impl Replicator {
         if let changes @ 1.. = tables.skipped {
             tracing::warn!(
                 changes,
-                "changes in the log don't fit their collection, and are left out"
+                "changes in the log don't fit their collection or string, and are left out"
             );
         }
     }

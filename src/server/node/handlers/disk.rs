@@ -81,7 +81,7 @@ impl Node {
             }
             Entry::Gap => {
                 self.damage.has_gap = true;
-                self.strong.replicator.disk.detached.on_gap();
+                self.strong.replicator.disk.on_gap();
             }
             Entry::PeerLog { member, incarnation, last } => {
                 self.peers.logs.recover(member, incarnation, last);
