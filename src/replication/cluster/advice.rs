@@ -24,6 +24,15 @@ pub enum Remedy {
     CheckNetwork,
     /// Restart these members with `--cold-start`, which accepts a loss.
     ColdStart(Who),
+    /// Make the cluster of `node` a standby of `source`, which discards the writes that only it has.
+    Demote {
+        node: String,
+        source: String,
+    },
+    /// Make the cluster of this node independent of the others.
+    Detach(String),
+    /// Open the cluster of this node without the writes that it lacks.
+    ForcePromote(String),
     FreeDisk,
     /// Remove those of these members that are gone for good.
     RemoveDead(Who),
@@ -126,6 +135,11 @@ impl fmt::Display for Remedy {
             Self::ByHand(steps) => f.write_str(steps),
             Self::CheckNetwork => f.write_str("check the network"),
             Self::ColdStart(who) => write!(f, "restart {who} with --cold-start"),
+            Self::Demote { node, source } => {
+                write!(f, "`quorate demote {node} --standby-of {source}`")
+            }
+            Self::Detach(node) => write!(f, "`quorate promote {node} --detach`"),
+            Self::ForcePromote(node) => write!(f, "`quorate promote {node} --force`"),
             Self::FreeDisk => f.write_str("free some space"),
             Self::RemoveDead(_) => f.write_str("quorate members remove ID --dead"),
             Self::Rescue { dead } if dead.is_empty() => {

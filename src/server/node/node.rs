@@ -30,7 +30,7 @@ use base::{
     shards::ShardId,
     time::{Instant, Millis, Now},
 };
-use cluster::Cluster;
+use cluster::{Advice, Cluster};
 use data::store::{
     Databases, Store,
     strong::{Standing, Tables},
@@ -585,7 +585,7 @@ impl Node {
         if is_about_to_copy { Standing::Copying } else { following.standing() }
     }
 
-    pub(crate) fn standby_problems(&self, now: Now) -> [Option<(Kind, String)>; 4] {
+    pub(crate) fn standby_problems(&self, now: Now) -> [Option<(Kind, Advice)>; 4] {
         let (following, own) =
             (self.tables.metadata.following(), self.members.name(self.members.me()));
         let [first, second] = self.standby.standing_problems(following, self.standing(), own);

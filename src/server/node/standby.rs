@@ -6,6 +6,7 @@
 
 use crate::monitoring::problems::Kind;
 use base::time::Millis;
+use cluster::{Advice, Remedy};
 use data::{
     acl::{Edit, Users},
     store::strong::{Following, Group, Peer, Role, Standing},
@@ -85,7 +86,7 @@ impl Standby {
         is_first_shard: bool,
         wall_ms: u64,
         own: &str,
-    ) -> Option<(Kind, String)> {
+    ) -> Option<(Kind, Advice)> {
         let state = match following.age_ms(wall_ms) {
             Some(ms) if ms > AGE_MAX.0 => format!("the copy is {} s old", ms / 1000),
             None if following.standby_source().is_some() => match following.standing() {
@@ -101,27 +102,25 @@ impl Standby {
         let group = Group::of(following).zip(following.standby_source());
         if let Some(open) = group.as_ref().and_then(|(group, source)| group.successor_of(source)) {
             let (open, why) = (open.address(), self.why());
-            let text = format!(
-                "{state}, and {open} has been promoted in the place of the source{why}. Run `quorate demote {own} \
-                 --standby-of {open}`, which discards the writes that only this copy has. If {open} is lost, `quorate \
-                 promote {own} --force` gives up the writes that only that one has"
-            );
-            return Some((Kind::StandbyBehind, text));
+            let advice = Advice::new(format!(
+                "{state}, and {open} has been promoted in the place of the source{why}"
+            ))
+            .then(". Run ", demote(own, open))
+            .note(", which discards the writes that only this copy has");
+            return Some((Kind::StandbyBehind, offer_force(advice, open, own)));
         }
-        let text = match &self.failures.work {
-            Some(failure) => format!("{state}: {failure}"),
-            None if self.is_pending(following) => {
-                format!(
-                    "{state}; it becomes one if it is unused, and all its nodes have the setting. If it should not, \
-                     remove the setting"
-                )
-            }
+        let advice = match &self.failures.work {
+            // The feeder ends its failure with the steps, which depend on the other cluster.
+            Some(failure) => Advice::new(state).then(": ", Remedy::by_hand(failure.clone())),
+            None if self.is_pending(following) => Advice::new(state)
+                .note("; it becomes one if it is unused, and all its nodes have the setting")
+                .then(". If it should not, ", Remedy::by_hand("remove the setting")),
             None if self.copies(following) => {
-                format!("{state}; a failure would show in the leader's status and log")
+                Advice::by_hand(state, "a failure would show in the leader's status and log")
             }
-            None => format!("{state}; check the source and `quorate import --follow`"),
+            None => Advice::by_hand(state, "check the source and `quorate import --follow`"),
         };
-        Some((Kind::StandbyBehind, text))
+        Some((Kind::StandbyBehind, advice))
     }
 
     /// Returns the problem of a login that fails at the other cluster, or at this standby, which has its source's
@@ -130,14 +129,19 @@ impl Standby {
         &self,
         following: &Following,
         users: &Users,
-    ) -> Option<(Kind, String)> {
+    ) -> Option<(Kind, Advice)> {
         let is_outdated = following.standby_source().is_some() && users.refuses_initial_password();
-        let own = is_outdated.then_some(
+        let other =
+            self.failures.login.clone().map(|it| Advice::new("").then("", Remedy::by_hand(it)));
+        if !is_outdated {
+            return other.map(|advice| (Kind::StandbyLogin, advice));
+        }
+        let advice = other.map_or_else(|| Advice::new(""), |it| it.note(". Also, ")).note(
             "this standby has the passwords of its source, and the one in this node's password-file is not among \
-             them, so `quorate promote` can't log in with it; put the source's password into that file",
+             them, so `quorate promote` can't log in with it",
         );
-        let texts = Vec::from_iter(self.failures.login.as_deref().into_iter().chain(own));
-        (!texts.is_empty()).then(|| (Kind::StandbyLogin, texts.join(". Also, ")))
+        let remedy = Remedy::by_hand("put the source's password into that file");
+        Some((Kind::StandbyLogin, advice.advise(remedy)))
     }
 
     /// Returns the problems of a cluster that serves less than it is meant to, or that may not be the only open one.
@@ -147,16 +151,18 @@ impl Standby {
         following: &Following,
         standing: Standing,
         own: &str,
-    ) -> [Option<(Kind, String)>; 2] {
+    ) -> [Option<(Kind, Advice)>; 2] {
         let other = source_address(following).unwrap_or("its source");
         let problem = match standing {
             Standing::Copying => (
                 Kind::CopyIncomplete,
-                format!(
-                    "this cluster has no complete copy of {other}, and refuses reads and backups; wait for it"
-                ),
+                Advice::new(format!(
+                    "this cluster has no complete copy of {other}, and refuses reads and backups"
+                ))
+                .advise(Remedy::Wait)
+                .note(" for it"),
             ),
-            Standing::Fenced => (Kind::Fenced, fenced_text(following, other, own)),
+            Standing::Fenced => (Kind::Fenced, fenced_advice(following, other, own)),
             Standing::Open => {
                 return [self.unfenced_problem(following, own), fenced_problem(following, own)];
             }
@@ -165,16 +171,20 @@ impl Standby {
         [Some(problem), None]
     }
 
-    fn unfenced_problem(&self, following: &Following, own: &str) -> Option<(Kind, String)> {
+    fn unfenced_problem(&self, following: &Following, own: &str) -> Option<(Kind, Advice)> {
         let (former, more) = predecessors(following, Role::Open, Following::IS_UNFENCED)?;
-        let text = format!(
+        let advice = Advice::new(format!(
             "this cluster was promoted, and has not fenced its former source {former}{}. If that runs, both take \
-             writes. When it is back, run `quorate demote {former} --standby-of {own}` there, which discards the \
-             writes that only it has{more}. If it is gone for good, first make its other standbys follow this cluster. \
-             Then `quorate promote {own} --detach` ends the watch",
+             writes",
             self.why()
-        );
-        Some((Kind::FormerSourceUnfenced, text))
+        ))
+        .then(". When it is back, run ", demote(&former, own))
+        .note(" there, which discards the writes that only it has")
+        .note(&more)
+        .note(". If it is gone for good, first make its other standbys follow this cluster")
+        .then(". Then ", Remedy::Detach(own.to_owned()))
+        .note(" ends the watch");
+        Some((Kind::FormerSourceUnfenced, advice))
     }
 
     fn why(&self) -> String {
@@ -182,32 +192,45 @@ impl Standby {
     }
 }
 
-fn fenced_problem(following: &Following, own: &str) -> Option<(Kind, String)> {
+fn fenced_problem(following: &Following, own: &str) -> Option<(Kind, Advice)> {
     let (former, more) = predecessors(following, Role::Fenced, Following::IS_FENCED)?;
-    let text = format!(
-        "the former source {former} has returned, and is fenced. It may have writes that this cluster lacks; back it \
-         up if you need them, and then run `quorate demote {former} --standby-of {own}` there, which discards \
-         them{more}"
-    );
-    Some((Kind::FormerSourceFenced, text))
+    let advice = Advice::new(format!(
+        "the former source {former} has returned, and is fenced. It may have writes that this cluster lacks"
+    ))
+    .then("; back it up if you need them, and then run ", demote(&former, own))
+    .note(" there, which discards them");
+    Some((Kind::FormerSourceFenced, advice.note(&more)))
 }
 
-fn fenced_text(following: &Following, other: &str, own: &str) -> String {
-    let start = format!("this cluster keeps its keys, but refuses writes in favour of {other}");
-    let demote = format!(
-        "back this cluster up if you need the writes that only it has, and run `quorate demote {own} --standby-of \
-         {other}`, which discards them"
-    );
+fn fenced_advice(following: &Following, other: &str, own: &str) -> Advice {
+    let start = Advice::new(format!(
+        "this cluster keeps its keys, but refuses writes in favour of {other}"
+    ));
+    let then_demote = |advice: Advice| {
+        let words = "back this cluster up if you need the writes that only it has, and run ";
+        advice.then(words, demote(own, other)).note(", which discards them")
+    };
     if Group::of(following).is_some_and(|group| group.own().role == Role::Fenced) {
-        return format!(
-            "{start}, which was promoted later. So {demote}. If {other} is lost, `quorate promote {own} --force` \
-             gives up the writes that only that one has"
-        );
+        return offer_force(then_demote(start.note(", which was promoted later. So ")), other, own);
     }
-    format!(
-        "{start}. If that one takes none either, repeat the `quorate promote` or the cut-over that was interrupted. \
-         If it was promoted by force, {demote}"
+    let repeat =
+        Remedy::by_hand("repeat the `quorate promote` or the cut-over that was interrupted");
+    then_demote(
+        start
+            .then(". If that one takes none either, ", repeat)
+            .note(". If it was promoted by force, "),
     )
+}
+
+fn demote(node: &str, source: &str) -> Remedy {
+    Remedy::Demote { node: node.to_owned(), source: source.to_owned() }
+}
+
+/// Appends what to do if the cluster at `open` is lost.
+fn offer_force(advice: Advice, open: &str, own: &str) -> Advice {
+    advice
+        .then(&format!(". If {open} is lost, "), Remedy::ForcePromote(own.to_owned()))
+        .note(" gives up the writes that only that one has")
 }
 
 /// Looks for the clusters that were open before this one, and were last seen in a role. For the former source, the

@@ -78,11 +78,9 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
         digest_problem(node),
         peer_divergence(node),
         damage_problem(node, now),
-        node.clients
-            .accounts
-            .file_problem
-            .clone()
-            .map(|text| (Kind::FileRefused, Advice::new(text))),
+        node.clients.accounts.file_problem.clone().map(|text| {
+            (Kind::FileRefused, Advice::by_hand(text, "correct the file, which is then read again"))
+        }),
     ];
     let all = all.into_iter().flatten().chain(shard_problems(node, now));
     all.chain(shortages(node, now)).map(|(kind, advice)| Problem { kind, advice }).collect()
@@ -130,9 +128,7 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, Advice)> + us
     let archive = archive_problem(node);
     [disk_full, disk_low, archive, full, low, setting_problem(node), refusal_problem(node, now)]
         .into_iter()
-        .chain(
-            node.standby_problems(now).map(|it| it.map(|(kind, text)| (kind, Advice::new(text)))),
-        )
+        .chain(node.standby_problems(now))
         .chain([acl_file_problem(node, now)])
         .chain(stall_problems(node))
         .chain([member_memory::own_problem(node), member_memory::peer_problem(node)])

@@ -213,7 +213,10 @@ impl Report<'_> {
         let outdated = self.assignment.shards.iter().filter(is_outdated).map(|shard| {
             (
                 Kind::ShardDown,
-                Advice::new(Protocol::too_old(&format!("a member of shard {}", shard.id))),
+                Advice::new("").then(
+                    "",
+                    Remedy::by_hand(Protocol::too_old(&format!("a member of shard {}", shard.id))),
+                ),
             )
         });
         behind
