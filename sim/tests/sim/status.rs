@@ -91,6 +91,11 @@ fn slow_nodes_with_different_priorities_may_transfer_the_leadership_but_hold_no_
     case.faults = vec![fault(8000, 500, FaultKind::Busy { node: 0 })];
     (case.config.timing.request, case.config.timing.progress) = (Millis(30_000), Millis(30_000));
     assert_eq!(case.slowed_from_ms(), Some(8000));
+    case.config.priorities = vec![1, 2, 2];
+    let busy = |node| vec![fault(8000, 4000, FaultKind::Busy { node })];
+    let cases = [0, 1, 2].map(|node| Case { faults: busy(node), ..case.clone() });
+    let found = |bug| Vec::from_iter(cases.iter().filter_map(|case| oracle_with(case, bug)));
+    assert_eq!((found(Some(Mutant::IgnoresBusyLeader)), found(None)), (vec!["slowness"], vec![]));
     let mut is_accepted = |priorities: [i32; 3], transferred: u64| {
         case.config.priorities = priorities.into();
         let terms =

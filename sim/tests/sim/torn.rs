@@ -41,12 +41,10 @@ fn half_a_request_has_no_effect() {
             let case = case(dialect, Torn { permille, then });
             let report = run_case(&case, Simulator::Event, false);
             assert_eq!(report.failure, None, "{dialect:?} {then:?} at {permille}");
-            let outcomes: Vec<&Outcome> = report.history.iter().map(|e| &e.outcome).collect();
-            // The other entries are the final checks: one write in each database.
-            assert_eq!(
-                outcomes,
-                [&Outcome::Missing, &Outcome::Done, &Outcome::Done, &Outcome::Done]
-            );
+            // The other entries are the final checks, which use other keys.
+            let of_client = report.history.iter().filter(|entry| entry.client == 0);
+            let outcomes = Vec::from_iter(of_client.map(|entry| &entry.outcome));
+            assert_eq!(outcomes, [&Outcome::Missing]);
         }
     }
 }

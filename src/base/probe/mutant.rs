@@ -172,6 +172,8 @@ named! {
         LeaseByEarlyClock => "lease_by_early_clock",
         /// L15: a sign of life of a follower renews the lease.
         BusyRenewsLease => "busy_renews_lease",
+        /// A follower takes a busy leader for dead.
+        IgnoresBusyLeader => "ignores_busy_leader",
         /// L17: a member votes before its promise has run out.
         VotesDespitePromise => "votes_despite_promise",
         /// L17: a member campaigns before its promise has run out.

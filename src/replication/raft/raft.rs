@@ -221,7 +221,9 @@ impl Raft {
     /// Restarts a member's timeout, because a `Busy` frame or a part of a long message has arrived from it.
     pub fn on_sign_of_life(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         match &mut self.role {
-            Role::Follower(follower) if follower.leader == Some(member) => {
+            Role::Follower(follower)
+                if follower.leader == Some(member) && !planted(Mutant::IgnoresBusyLeader) =>
+            {
                 let last_received = follower.on_leader_alive(now, member);
                 follower.owe_ack();
                 self.wait(last_received, self.local.config.silence, rng);
