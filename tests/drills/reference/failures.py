@@ -58,9 +58,9 @@ def damage_files(d: Deployment, guide: Section) -> None:
 
 @follows(PAGE, "disk-full")
 def fill_disk(d: Deployment, guide: Section) -> None:
-    d.run("db1# ! cat /dev/zero > /var/lib/quorate/log-1.damaged-1")
+    d.run("db1# ! cat /dev/zero > /var/lib/quorate/export.csv")
     d.run(guide)
-    d.db1.run("rm /var/backups/quorate/log-1.damaged-1")
+    d.db1.run("rm /var/backups/quorate/export.csv")
 
 
 @follows(PAGE, "memory-full")
