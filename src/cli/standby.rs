@@ -39,8 +39,8 @@ pub(super) struct PromoteFlags {
 
     /// Open with the present keys, and never contact the other cluster
     ///
-    /// This is for a drill, or for when the other cluster is gone for good. It also opens a fenced cluster, and the
-    /// target of `quorate import --follow`. An incomplete copy needs --force too.
+    /// This is for a drill, or to end the watch for a source that is gone for good. It also opens a fenced cluster,
+    /// and the target of `quorate import --follow`. An incomplete copy needs --force too.
     #[arg(long)]
     detach: bool,
 

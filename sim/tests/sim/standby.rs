@@ -6,6 +6,8 @@ use sim::{
     runner::{Simulator, run_case, run_twice},
 };
 
+use crate::regressions::failure;
+
 /// Returns a quick case, with one node on each side and no faults, in which the roles are swapped twice.
 fn there_and_back(seed: u64) -> Case {
     let without = Features::of(&[Feature::Archive, Feature::Oversized, Feature::Shards]);
@@ -130,6 +132,19 @@ fn the_oracles_of_a_chain_find_planted_bugs() {
         base::probe::plant(None);
         assert_eq!(failure.map(|it| it.oracle), Some(oracle), "{mutant:?}");
     }
+}
+
+/// The advice of the second standby began with `promote --force`, as if the first had not been promoted.
+#[test]
+fn the_other_standby_of_an_emptied_source_is_advised_to_follow_the_promoted_one() {
+    let case = chain(&[ChainStep::Wipe, ChainStep::Wait { ms: 3000 }, ChainStep::Force(1)]);
+    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+}
+
+/// The source was fenced for one standby, and advised to finish that switch, although the other had been promoted.
+#[test]
+fn an_interrupted_switch_is_given_up_for_a_later_promotion() {
+    assert_eq!(failure(include_str!("regressions/switch_beside_a_forced_promotion.json")), None);
 }
 
 /// The two began a new group, so the promoted standby took them for detached, and both standbys stayed open.

@@ -99,11 +99,10 @@ impl Standby {
             }
             _ => return None,
         };
-        let group = Group::of(following).zip(following.standby_source());
-        if let Some(open) = group.as_ref().and_then(|(group, source)| group.successor_of(source)) {
-            let (open, why) = (open.address(), self.why());
+        // The feeder's failure is left out then, because it advises as if the source were the only other cluster.
+        if let Some(open) = &successor_of_source(following) {
             let advice = Advice::new(format!(
-                "{state}, and {open} has been promoted in the place of the source{why}"
+                "{state}, and {open} has been promoted in the place of the source"
             ))
             .then(". Run ", demote(own, open))
             .note(", which discards the writes that only this copy has");
@@ -203,6 +202,13 @@ fn fenced_problem(following: &Following, own: &str) -> Option<(Kind, Advice)> {
 }
 
 fn fenced_advice(following: &Following, other: &str, own: &str) -> Advice {
+    let group = Group::of(following);
+    let own_successor = group
+        .as_ref()
+        .filter(|it| it.own().role == Role::Fenced)
+        .map(|group| group.successor().map_or(other, Peer::address).to_owned());
+    let successor = own_successor.or_else(|| successor_of_source(following));
+    let other = successor.as_deref().unwrap_or(other);
     let start = Advice::new(format!(
         "this cluster keeps its keys, but refuses writes in favour of {other}"
     ));
@@ -210,7 +216,7 @@ fn fenced_advice(following: &Following, other: &str, own: &str) -> Advice {
         let words = "back this cluster up if you need the writes that only it has, and run ";
         advice.then(words, demote(own, other)).note(", which discards them")
     };
-    if Group::of(following).is_some_and(|group| group.own().role == Role::Fenced) {
+    if successor.is_some() {
         return offer_force(then_demote(start.note(", which was promoted later. So ")), other, own);
     }
     let repeat =
@@ -220,6 +226,12 @@ fn fenced_advice(following: &Following, other: &str, own: &str) -> Advice {
             .then(". If that one takes none either, ", repeat)
             .note(". If it was promoted by force, "),
     )
+}
+
+/// Returns the address of the cluster that has been promoted in the place of a standby's source.
+fn successor_of_source(following: &Following) -> Option<String> {
+    let (group, source) = Group::of(following).zip(following.standby_source())?;
+    Some(group.successor_of(source)?.address().to_owned())
 }
 
 fn demote(node: &str, source: &str) -> Remedy {
