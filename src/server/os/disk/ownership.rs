@@ -83,8 +83,11 @@ impl Ownership {
         Ok(Self { directory, lock, purpose, identity, live, has_lost_files, is_moved })
     }
 
-    /// Creates a file that must not exist.
+    /// Creates a file that must not exist. A segment or a checkpoint would spoil another node's files beside it.
     pub(super) fn create(&mut self, name: &str) -> io::Result<File> {
+        if is_live(name) {
+            self.check_files()?;
+        }
         let file = self.directory.open(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL)?;
         self.on_named(name);
         Ok(file)

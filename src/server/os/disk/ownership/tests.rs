@@ -7,7 +7,7 @@ use std::{
 
 use super::{IDENTITY, LOCK};
 use crate::disk::directory::{Directory, REPLACED};
-use log::Disk as _;
+use log::{Disk as _, header::UNFINISHED};
 
 /// Returns an owned data directory with an identity file and a segment.
 fn with_data(path: &Path, wall_ms: u64) -> Directory {
@@ -44,7 +44,7 @@ fn a_directory_that_arrives_at_the_path_stays_unchanged() {
         fs::rename(&other, &path).unwrap();
         let before = contents(&path);
         assert_eq!(log::recovered(&mut disk).is_err(), is_deleted);
-        assert_eq!(disk.create(log::header::UNFINISHED).is_err(), is_deleted);
+        assert_eq!(disk.create(UNFINISHED).is_err(), is_deleted);
         assert_eq!(disk.take_lost_files().expect_err("it is replaced").action, REPLACED);
         assert_eq!(contents(&path), before);
     }
@@ -79,6 +79,7 @@ fn files_that_are_copied_in_stay_unchanged() {
         let before = fs::read(path.join(to)).unwrap();
         assert!(log::recovered(&mut disk).is_err(), "{to} passes for the node's own");
         assert!(!disk.rewrite_identity());
+        assert!(disk.create(UNFINISHED).is_err() && !path.join(UNFINISHED).exists());
         let error = disk.take_lost_files().expect_err("it is replaced");
         assert!(error.action == REPLACED && error.reason.contains(to), "{error}");
         assert_eq!(fs::read(path.join(to)).unwrap(), before);
