@@ -16,7 +16,7 @@ use migration::RedisFiles;
 
 use super::{
     dump_files::{base_path, placeholder, placeholder_hash},
-    record::{Kind, KnownFile, Outline, READ_SIZE, Record, hash_of},
+    record::{HEAD_SIZE, Kind, KnownFile, Outline, READ_SIZE, Record, hash_of},
 };
 
 /// The last bytes of a dump: a marker, and the checksum.
@@ -41,7 +41,10 @@ pub(super) fn original(
         return None;
     }
     let hash = hash_of(std::slice::from_ref(&base)).ok();
-    known.find(|known| hash == Some(known.hash) || is_damaged_copy(&base, known)).copied()
+    let is_emptied = base.metadata().is_ok_and(|it| it.len() == 0);
+    known
+        .find(|known| is_emptied || hash == Some(known.hash) || is_damaged_copy(&base, known))
+        .copied()
 }
 
 fn is_damaged_copy(path: &Path, known: &KnownFile) -> bool {
@@ -56,7 +59,7 @@ fn is_damaged_copy(path: &Path, known: &KnownFile) -> bool {
         Kind::AppendOnly if may_have_commands(path, size)? => Ok(false),
         Kind::AppendOnly | Kind::Snapshot => {
             let is_alike =
-                size == outline.size || size == 0 || Outline::of(path)?.head == outline.head;
+                size == outline.size || size < HEAD_SIZE || Outline::of(path)?.head == outline.head;
             io::Result::Ok(is_alike && !is_whole_dump(path, size)?)
         }
     };
