@@ -169,3 +169,14 @@ fn a_dump_is_refused_if_database_1_has_a_key() {
     let found = oracle_with(&case, Some(Mutant::DumpLacksWeakerKeys));
     assert_eq!((found, oracle_with(&case, None)), (Some("replica"), None));
 }
+
+/// The leader was wiped just after it had logged a joint configuration, and the status blamed the network.
+#[test]
+fn the_status_advises_a_rescue_if_the_members_of_an_unfinished_change_have_lost_their_majority() {
+    assert_eq!(failure(include_str!("regressions/joint_configuration_without_quorum.json")), None);
+}
+
+#[test]
+fn the_status_advises_a_cold_start_after_a_power_failure_during_a_copy() {
+    assert_eq!(failure(include_str!("regressions/power_failure_during_a_copy.json")), None);
+}

@@ -277,9 +277,9 @@ fn advise_without_voters(cluster: &Cluster, stuck: &str) -> Advice {
 fn advise_blocker(cluster: &Cluster, advice: Advice, member: NodeId, why: NotVoting) -> Advice {
     let members = &cluster.peers.members;
     let advice = advice.note(members.name(member));
+    let others = Who::of(members, members.ids().filter(|id| *id != member));
     match why {
         NotVoting::Empty => {
-            let others = Who::of(members, members.ids().filter(|id| *id != member));
             let cold_start = Remedy::ColdStart(others.called("the others"));
             advice
                 .then(" has no data (is its directory the right one? if so, ", cold_start)
@@ -291,7 +291,8 @@ fn advise_blocker(cluster: &Cluster, advice: Advice, member: NodeId, why: NotVot
                 " (to complete a restore, ",
                 Remedy::by_hand("move the files of the others aside"),
             )
-            .note("; --cold-start on those goes on from their data instead)"),
+            .then("; or else ", Remedy::ColdStart(others.called("those")))
+            .note(" to go on from their data)"),
         _ => advice
             .then(" was repaired (", Remedy::ColdStart(Who::of(members, [member]).called("it")))
             .note(" to go on without what it lost)"),

@@ -241,7 +241,7 @@ fn demote(node: &str, source: &str) -> Remedy {
 /// Appends what to do if the cluster at `open` is lost.
 fn offer_force(advice: Advice, open: &str, own: &str) -> Advice {
     advice
-        .then(&format!(". If {open} is lost, "), Remedy::ForcePromote(own.to_owned()))
+        .then(&format!(". If {open} or its data is lost, "), Remedy::ForcePromote(own.to_owned()))
         .note(" gives up the writes that only that one has")
 }
 

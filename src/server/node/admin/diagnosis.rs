@@ -20,6 +20,7 @@ use crate::{
     shared_settings::{self, SharedSettings},
 };
 use base::{
+    members::Quorums,
     probe::{Mutant, planted},
     record::Db,
     time::{Millis, Now},
@@ -554,6 +555,16 @@ fn leader_problem(node: &Node, now: Now) -> Option<Advice> {
             let advice = because("the first election after their recovery needs all members");
             offer_rescue(node, advice.advise(Remedy::Start(down)))
         }
+        None if down.is_empty() && lacks_quorum_of_change(node) => {
+            let lost = select(node, |peer| !peer.votes_in_reach());
+            because(&format!(
+                "a change of members has begun, and too few of the new members vote, because {lost} may have lost writes"
+            ))
+            .then(
+                ". If their directories are the right ones, give up the writes that no disk has: ",
+                Remedy::Rescue { dead: Vec::new() },
+            )
+        }
         None => {
             let advice = because("this node hears no leader").advise(Remedy::CheckNetwork);
             offer_rescue(node, advice.note(" between the members"))
@@ -571,6 +582,12 @@ fn leader_problem(node: &Node, now: Now) -> Option<Advice> {
             because(&format!("this node can't reach the leader {id}")).advise(Remedy::CheckNetwork)
         }
     })
+}
+
+/// Whether no election can succeed, because the voting members are no quorum of a configuration that is only in the log.
+fn lacks_quorum_of_change(node: &Node) -> bool {
+    node.strong.replicator.elections.are_stuck(node.strong.log())
+        && !Quorums::of(node.raft().configuration()).is_met(node.peers.voting())
 }
 
 /// Describes the problem if the leader has been in one turn for long. This node stays ready, so that an operator can
