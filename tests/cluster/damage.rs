@@ -416,6 +416,31 @@ fn a_running_node_finds_damage_and_replaces_the_file() {
 }
 
 #[test]
+fn a_backup_is_not_complete_if_it_leaves_out_frames_that_may_not_have_been_synced() {
+    let mut nodes = Nodes::start_with(1, &["--fsync", "everysec"]);
+    let (mut client, path) = (nodes.client(0), nodes.directory(0));
+    // A sync between the two writes makes it plain damage.
+    for attempt in 0..20 {
+        let value = format!("value-to-damage-{attempt}");
+        assert_eq!([client.ask(&format!("SET a {value}")), client.ask("SET b 1")], ["OK"; 2]);
+        nodes.kill(0);
+        let (segment, file) = (files(&path, "log-").pop().unwrap(), nodes.data.path().join("file"));
+        let intact = fs::read(&segment).unwrap();
+        let mut damaged = intact.clone();
+        damaged[intact.windows(value.len()).position(|it| it == value.as_bytes()).unwrap()] ^= 1;
+        fs::write(&segment, damaged).unwrap();
+        let backup = quorate(&["backup".as_ref(), path.as_os_str(), file.as_os_str()]);
+        if backup.code == Some(0) {
+            return assert!(backup.stdout.contains("\nnot complete: "), "{}", backup.stdout);
+        }
+        fs::write(&segment, intact).unwrap();
+        nodes.restart(0);
+        client = nodes.client(0);
+    }
+    panic!("every write was synced at once");
+}
+
+#[test]
 fn an_incomplete_last_frame_is_removed_and_reported() {
     let mut nodes = killed_node(20);
     let segment = segment(&nodes.directory(0));

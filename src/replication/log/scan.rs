@@ -160,6 +160,8 @@ pub struct Cut {
     pub bytes: u64,
     /// The first frame that is gone.
     pub seq: Seq,
+    /// Whether intact frames follow that one, so that it is more than a write in progress.
+    pub has_later_frames: bool,
 }
 
 /// How much has been read.
@@ -514,7 +516,9 @@ impl<D: Disk> Scanner<'_, '_, D> {
                     let (offset, seq) = (reader.at(), reader.next());
                     if until.is_none() && !self.was_synced(&mut reader)? {
                         let bytes = reader.size().saturating_sub(offset);
-                        self.found.cut = Some(Cut { file: kind.name(first), offset, bytes, seq });
+                        let has_later_frames = reader.search(self.disk, seq)? == Search::Found;
+                        let file = kind.name(first);
+                        self.found.cut = Some(Cut { file, offset, bytes, seq, has_later_frames });
                         return Ok(());
                     }
                     if reader.has_appeared(self.disk)? {

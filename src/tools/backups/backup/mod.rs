@@ -250,7 +250,8 @@ impl Backup<'_> {
                 let replay = (&read.strong, slots, has_lost);
                 write_replayed(&dir.display().to_string(), replayer, replay, output, push)?;
                 let text = format!("{}\n{}", describe_position(&read), completeness(dir, &read));
-                Ok((text, read.is_alone() && !has_lost && read.part().is_none()))
+                let is_whole = !has_lost && unread_end(&read).is_none();
+                Ok((text, read.is_alone() && is_whole && read.part().is_none()))
             }
             Origin::Past(past) => {
                 let report = (past.describe(), past.is_complete());
@@ -305,6 +306,11 @@ pub(crate) fn describe_records(records: u64, tombstones: u64) -> String {
     }
 }
 
+/// Returns the size of the log's torn end, if that has intact frames.
+fn unread_end(read: &DirectoryScan) -> Option<u64> {
+    read.verified.cut.as_ref().filter(|cut| cut.has_later_frames).map(|cut| cut.bytes)
+}
+
 /// Describes how complete the backup of one node is, as far as its files show.
 fn completeness(dir: &Path, read: &DirectoryScan) -> String {
     let DirectoryScan { verified, strong, .. } = read;
@@ -312,6 +318,12 @@ fn completeness(dir: &Path, read: &DirectoryScan) -> String {
     let ago = |time_ms: u64| now_ms().saturating_sub(time_ms) / 1000;
     let written = last_written_ms(dir).map_or_else(String::new, |time_ms| {
         format!(", and last wrote to its log {} seconds ago", ago(time_ms))
+    });
+    let unread = unread_end(read).map_or_else(String::new, |bytes| {
+        format!(
+            "; the last {bytes} bytes of its log begin with a frame that is not intact, and are left out. They are \
+             not known to be synced, but with --fsync everysec they may have acknowledged writes"
+        )
     });
     let node = format!("this node {end}{written}");
     let others = verified.home.as_ref().map_or(0, |home| home.others());
@@ -331,9 +343,10 @@ fn completeness(dir: &Path, read: &DirectoryScan) -> String {
     if others == 0 {
         return match part {
             Some(part) => format!(
-                "{part}{node}, and is the only one of its shard; to copy all shards, use --from HOST:PORT"
+                "{part}{node}, and is the only one of its shard{unread}; to copy all shards, use --from HOST:PORT"
             ),
-            None => format!("complete: {node}, and is the only one"),
+            None if unread.is_empty() => format!("complete: {node}, and is the only one"),
+            None => format!("not complete: {node}{unread}"),
         };
     }
     let agreed = match verified.watermark {
@@ -354,8 +367,8 @@ fn completeness(dir: &Path, read: &DirectoryScan) -> String {
         ),
     };
     format!(
-        "{}copied one node of {}: {node}{open}{agreed}. Writes that other nodes have acknowledged without it are \
-         missing: to copy a whole running cluster, use --from HOST:PORT",
+        "{}copied one node of {}: {node}{unread}{open}{agreed}. Writes that other nodes have acknowledged without \
+         it are missing: to copy a whole running cluster, use --from HOST:PORT",
         part.unwrap_or_default(),
         others + 1
     )
