@@ -135,3 +135,8 @@ fn a_backup_has_a_deletion_whose_tombstone_is_removed_during_its_second_pass() {
 fn writes_in_pieces_are_no_sign_of_life_of_a_machine_that_is_off() {
     assert_eq!(failure(include_str!("regressions/cut_writes_to_a_dead_machine.json")), None);
 }
+
+#[test]
+fn a_script_that_is_loaded_during_a_transfer_of_the_leadership_may_reach_other_nodes_later() {
+    assert_eq!(failure(include_str!("regressions/script_loaded_during_a_transfer.json")), None);
+}

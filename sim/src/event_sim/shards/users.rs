@@ -20,6 +20,7 @@ use base::{
 };
 use data::command::{op::Answer, script};
 use node::Node;
+use raft::Term;
 
 const ORACLE: &str = "users";
 /// Maximum number of users and scripts in one run.
@@ -84,6 +85,8 @@ pub(super) struct UserClient<'a> {
     status: Vec<Option<(u16, bool, u64)>>,
     /// Whether a SCRIPT FLUSH may have run. It may reach a node after a script that was loaded later.
     has_loose_flush: bool,
+    /// The highest term in the first shard, and when the client first saw it.
+    term: (Term, u64),
     /// Number of data losses that the client has accounted for.
     losses: u64,
     /// When the client starts its next task.
@@ -110,6 +113,7 @@ impl<'a> UserClient<'a> {
             fresh: None,
             status: vec![None; setup.shards.size * setup.clusters],
             has_loose_flush: false,
+            term: (Term(0), 0),
             losses: 0,
             turn: if setup.shards.has_scripts { 0 } else { u64::MAX },
             checked: 0,
@@ -264,6 +268,11 @@ impl<'a> UserClient<'a> {
                 *known = present.map(|(shard, has_several)| (shard, has_several, world.now_us()));
             }
         }
+        let first_shard = (0..self.setup.shards.size).filter_map(|id| world.node(id));
+        let term = first_shard.map(|node| node.raft().term()).max();
+        if let Some(term) = term.filter(|term| *term > self.term.0) {
+            self.term = (term, world.now_us());
+        }
         let has_lost = std::mem::replace(&mut self.losses, context.losses) != context.losses;
         for item in self.items.iter_mut().filter(|it| !it.is_confirmed) {
             let is_gone = context.observer.shards[item.node / self.setup.shards.size].is_none();
@@ -303,8 +312,12 @@ impl<'a> UserClient<'a> {
             Task::List | Task::Use(_) => {}
             Task::Add(number) => {
                 let item = &mut self.items[number];
+                // SCRIPT LOAD succeeds without the first shard's leader, which a priority changes without any fault.
+                let is_in_transfer = item.sort == Sort::Script && changed.0 < self.term.1 + SPREAD;
+                let is_confirmed = is_confirmed && !is_in_transfer;
                 let is_loose = item.sort == Sort::Script && self.has_loose_flush && !is_confirmed;
                 change(item, is_done, is_refused || (is_done && !is_loose));
+                item.is_confirmed = is_confirmed;
                 self.fresh = Some(number);
             }
             _ if is_refused => {}
