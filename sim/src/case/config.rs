@@ -120,11 +120,19 @@ pub struct Disks {
     pub everysec: bool,
     /// The size at which the log begins a new segment.
     pub segment_size: u64,
+    /// Whether each slice of a checkpoint is a frame, so that damage leaves a part of it, as in a large checkpoint.
+    #[serde(default)]
+    pub has_small_frames: bool,
 }
 
 impl Default for Disks {
     fn default() -> Self {
-        Self { batch_us: (50, 200), everysec: false, segment_size: 64 << 20 }
+        Self {
+            batch_us: (50, 200),
+            everysec: false,
+            segment_size: 64 << 20,
+            has_small_frames: false,
+        }
     }
 }
 
@@ -278,7 +286,7 @@ impl fmt::Display for Config {
         if self.has_old_nodes() {
             write!(f, "starts with the oldest protocol {:?}, ", self.old_incarnations)?;
         }
-        let Disks { batch_us: (fast, slow), everysec, segment_size } = self.disks;
+        let Disks { batch_us: (fast, slow), everysec, segment_size, .. } = self.disks;
         let fsync = if everysec { "everysec" } else { "always" };
         write!(f, "disks {fast}-{slow} us, fsync {fsync}, segments {segment_size} B, ")?;
         write!(f, "checkpoints every {} B, ", self.limits.checkpoint_log_min)?;

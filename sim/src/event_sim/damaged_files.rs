@@ -1,6 +1,6 @@
 //! Flips bits in any files of one member or of all, without sparing a copy, and lets the disks be small.
 
-use log::Disk as _;
+use log::{Disk as _, kept};
 use node::{Fullness, Measured, Space};
 
 use super::{World, damage::data, disk::Drive};
@@ -42,10 +42,13 @@ pub(super) fn damage_all(world: &mut World<'_>) {
         &[Target::Checkpoint][..],
         &[Target::Any, Target::Any, Target::Checkpoint, Target::Identity],
     ]);
+    // The history would stand in for a damaged checkpoint.
+    let keeps_history = !world.case.config.disks.has_small_frames || chance.percent(30);
     for host in &mut world.hosts {
         for _ in 0..chance.pick(&FLIPS) {
             flip(&mut host.drive, chance.pick(targets), &mut chance);
         }
+        while !keeps_history && kept::give_up_oldest(&mut host.drive.medium) == Ok(true) {}
     }
     (world.damage.has_happened, world.damage.is_fatal) = (true, true);
     world.raft_log(0).last_kept = Some(raft::Index(u64::MAX));

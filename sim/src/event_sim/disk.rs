@@ -5,6 +5,7 @@
 
 use super::{World, host::Host, net::Event};
 use crate::{
+    case::Disks,
     case::{FaultClass, Port, Roles},
     chance::Chance,
     node_config::{MASTER_NAME, member_config, port_of},
@@ -55,6 +56,7 @@ pub(super) struct Drive {
     /// a checkpoint (second).
     pub(super) asked: (bool, bool),
     pub(super) everysec: bool,
+    has_small_frames: bool,
     synced_us: u64,
     /// Since when there has been unsynced data, if there is any.
     dirty_us: Option<u64>,
@@ -100,8 +102,8 @@ pub(super) struct Drive {
 }
 
 impl Drive {
-    pub(super) fn new(everysec: bool) -> Self {
-        Self { everysec, ..Self::default() }
+    pub(super) fn new(Disks { everysec, has_small_frames, .. }: Disks) -> Self {
+        Self { everysec, has_small_frames, ..Self::default() }
     }
 
     /// Opens the disk for a new incarnation, and replays all entries.
@@ -224,6 +226,9 @@ impl Drive {
             Some(Part::Entries(entries)) => {
                 let writer = self.writer.as_mut().expect("a checkpoint has begun");
                 writer.write(&mut self.medium, &entries)?;
+                if self.has_small_frames {
+                    writer.end_frame(&mut self.medium)?;
+                }
             }
             Some(Part::End) => {
                 let writer = self.writer.take().expect("a checkpoint has begun");

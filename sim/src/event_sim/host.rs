@@ -159,7 +159,7 @@ impl Host {
             offset_ms: config.clock_offsets_ms[id],
             base_offset_ms: config.clock_offsets_ms[id],
             latest_wall_ms: 0,
-            drive: Drive::new(config.disks.everysec),
+            drive: Drive::new(config.disks),
             fresh: true,
             ..Self::default()
         }

@@ -142,7 +142,7 @@ impl World<'_> {
         config.protocol = self.case.config.protocol(host, self.hosts[host].incarnation);
         let home = Home::of(&config.members, config.slots);
         let mut node = Box::new(Node::new(config, now));
-        let mut drive = Drive::new(self.case.config.disks.everysec);
+        let mut drive = Drive::new(self.case.config.disks);
         drive.medium = medium;
         let (size, replay) =
             (self.case.config.disks.segment_size, &mut |entry: Entry<'_>| node.recover(entry));

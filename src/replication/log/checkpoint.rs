@@ -116,6 +116,11 @@ impl<D: Disk> CheckpointWriter<D> {
         if self.buffered.len() >= FRAME_SIZE { self.write_buffered(disk) } else { Ok(()) }
     }
 
+    /// Writes the gathered entries as a frame, if there are any.
+    pub fn end_frame(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        if self.buffered.is_empty() { Ok(()) } else { self.write_buffered(disk) }
+    }
+
     /// Writes encoded entries as the first frame. A later call replaces them, and must pass as many entries and bytes.
     ///
     /// # Panics
@@ -151,9 +156,7 @@ impl<D: Disk> CheckpointWriter<D> {
 
     /// Completes the checkpoint durably.
     pub(super) fn complete(mut self, disk: &mut D) -> Result<Saved, DiskError> {
-        if !self.buffered.is_empty() {
-            self.write_buffered(disk)?;
-        }
+        self.end_frame(disk)?;
         let counts = [self.frames.0.to_le_bytes(), self.entries.to_le_bytes()].concat();
         self.write_frame(disk, Seq(LAST), &counts)?;
         self.publish(disk)?;
@@ -162,9 +165,7 @@ impl<D: Disk> CheckpointWriter<D> {
 
     /// Makes the entries so far durable under the final name. An incomplete checkpoint counts as damaged there.
     pub(super) fn publish(&mut self, disk: &mut D) -> Result<(), DiskError> {
-        if !self.buffered.is_empty() {
-            self.write_buffered(disk)?;
-        }
+        self.end_frame(disk)?;
         disk.sync(&self.file)?;
         if !self.is_published {
             disk.rename(UNFINISHED, &Kind::Checkpoint.name(self.start))?;

@@ -33,7 +33,12 @@ const NARROW_BYTES: usize = 1000;
 const LONG_TURN_US: u64 = 25_000;
 
 impl Disks {
-    const SLOW: Self = Self { batch_us: (5000, 100_000), everysec: false, segment_size: 64 << 20 };
+    const SLOW: Self = Self {
+        batch_us: (5000, 100_000),
+        everysec: false,
+        segment_size: 64 << 20,
+        has_small_frames: false,
+    };
 
     fn draw(seed: u64) -> Self {
         let mut chance = Chance::new(seed, "disks", 0);
@@ -41,6 +46,7 @@ impl Disks {
             batch_us: chance.pick(&[(50, 200), (500, 5000), (5000, 100_000), (5000, 100_000)]),
             everysec: chance.percent(15),
             segment_size: chance.pick(&[300, 4000, 64 << 10, 64 << 20]),
+            has_small_frames: false,
         }
     }
 }

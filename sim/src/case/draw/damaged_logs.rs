@@ -8,6 +8,8 @@ use crate::{
 const PERCENT: u64 = 6;
 /// In this many of those cases no client uses database 1, whose keys make the cluster wait for an operator.
 const WITHOUT_QUORUM_PERCENT: u64 = 70;
+/// If the files of all members are damaged, this many cases have frequent checkpoints of many frames.
+const SMALL_FRAMES_PERCENT: u64 = 60;
 
 pub(super) fn add(case: &mut Case) {
     let (mut chance, config) = (Chance::new(case.seed, "damaged logs", 0), &case.config);
@@ -46,4 +48,8 @@ pub(super) fn add_to_any_files(case: &mut Case) {
     let kind = FaultKind::DamagedFiles { only, has_small_disks: chance.percent(30) };
     case.faults.push(Fault { when, for_ms: chance.between(1, 300), kind });
     case.faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
+    if only.is_none() && chance.percent(SMALL_FRAMES_PERCENT) {
+        let config = &mut case.config;
+        (config.disks.has_small_frames, config.limits.checkpoint_log_min) = (true, 1000);
+    }
 }

@@ -38,6 +38,7 @@ pub(super) fn disks(seed: u64) -> Disks {
         batch_us: chance.pick(&[(50, 200), (500, 5000)]),
         everysec: true,
         segment_size: chance.pick(&[4000, 64 << 20]),
+        has_small_frames: false,
     }
 }
 

@@ -43,6 +43,7 @@ pub(super) fn adapt(seed: u64, config: &mut Config) {
         batch_us: chance.pick(&[(50, 200), (50, 200), (500, BATCH_US)]),
         everysec: chance.percent(50),
         segment_size: chance.pick(&[300, 4000, 64 << 20]),
+        has_small_frames: false,
     };
     config.start_ms = config.start_ms.max(2 * config.join_ms());
     if has_only_stops(seed) {

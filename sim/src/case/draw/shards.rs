@@ -257,6 +257,7 @@ pub(super) fn draw_config(seed: u64, shards: &Shards, counts: Option<(usize, u32
             batch_us: chance.pick(&[(50, 200), (100, 1000), (500, 3000)]),
             everysec: chance.percent(35),
             segment_size: chance.pick(&[4000, 64 << 10, 64 << 20]),
+            has_small_frames: false,
         },
         limits: draw_limits(chance, shards.severity, slots),
         ..plain_config(clusters * shards.size)
