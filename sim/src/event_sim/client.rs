@@ -308,13 +308,7 @@ impl World<'_> {
             }
             let (entry, sim_client) = (&mut self.history[answered], &mut self.sim_clients[id]);
             let Some(current) = &mut sim_client.current else { return };
-            let Some((mut outcome, size)) = decoded else { return };
-            // A node keeps the files that it has set aside, and fills a small disk, until it has a new identity file.
-            if self.damage.has_small_disks
-                && matches!(&outcome, Outcome::Wrong(it) if it.contains("MISCONF the disk of this node"))
-            {
-                outcome = Outcome::Refused;
-            }
+            let Some((outcome, size)) = decoded else { return };
             let reply: Vec<u8> = sim_client.received.drain(..size).collect();
             (entry.end_us, entry.outcome) = (Some(self.net.now_us), outcome);
             if let Outcome::Page { next, .. } = &entry.outcome {

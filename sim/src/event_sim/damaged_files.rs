@@ -58,12 +58,17 @@ impl World<'_> {
     /// If the disks are small, tells each node that its disk has just the room that the data need. A file that a
     /// repair has set aside takes all of that room. Without `is_small`, tells the nodes that the room is ample again.
     pub(super) fn measure_disks(&mut self, is_small: bool) {
-        let (damage, now_us) = (&mut self.damage, self.net.now_us);
+        let (damage, now_us) = (&self.damage, self.net.now_us);
         if !damage.has_small_disks || (is_small && now_us < damage.measured_us + MEASURE_US) {
             return;
         }
-        damage.measured_us = now_us;
-        let wanted = self.members().map(|(_, node)| node.disk_room_wanted()).max().unwrap_or(0);
+        let wanted = Vec::from_iter(self.members().map(|(_, node)| node.disk_room_wanted()));
+        // A node wants no room while it writes a checkpoint, whose file would take that room on a real disk.
+        if is_small && wanted.contains(&0) {
+            return;
+        }
+        let wanted = wanted.into_iter().max().unwrap_or(0);
+        self.damage.measured_us = now_us;
         for id in 0..self.hosts.len() {
             let (now, host) = (self.now(id), &mut self.hosts[id]);
             let is_still = host.is_still();
