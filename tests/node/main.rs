@@ -57,6 +57,7 @@ mod quorum;
 mod reading_scripts;
 mod redis_replicas;
 mod repair;
+mod replacement;
 mod replies;
 mod revoked_users;
 mod roles;

@@ -83,7 +83,10 @@ impl Change {
         match self {
             Self::Add(address) => add(&mut next, address)?,
             Self::Remove { id, is_dead, successor } => {
-                successor.iter().try_for_each(|address| succeed(&mut next, *id, address))?;
+                if let Some(address) = successor {
+                    check_successor(configuration, *id, *is_dead, address)?;
+                    add(&mut next, address)?;
+                }
                 remove(&mut next, *id, *is_dead, &answers)?;
             }
             Self::Move(id, address) => {
@@ -198,21 +201,37 @@ fn add(configuration: &mut Configuration, address: &MemberAddress) -> Result<(),
     Ok(())
 }
 
-fn succeed(
-    configuration: &mut Configuration,
+/// Refuses a successor that is a voter already, because a wrong address would otherwise shrink the cluster.
+fn check_successor(
+    configuration: &Configuration,
     old: NodeId,
+    is_dead: bool,
     address: &MemberAddress,
 ) -> Result<(), String> {
-    match configuration.at(address) {
-        Some(new) if new.id == old => Err(format!(
+    let Some(new) = configuration.at(address) else { return Ok(()) };
+    if new.id == old {
+        return Err(format!(
             "a new machine at the same address needs no change: start {address} with --join and an empty directory"
-        )),
-        Some(new) if new.is_voter && configuration.get(old).is_some() => Err(format!(
-            "{address} is a member already; to go on with one node less: members remove {}",
-            old.0
-        )),
-        _ => add(configuration, address),
+        ));
     }
+    let shrinks = new.is_voter && configuration.get(old).is_some_and(Member::stays);
+    if shrinks && !has_joined_ahead(configuration, new) {
+        return Err(format!(
+            "{address} is a member already; if it is the right one, only the removal is left: members remove {}{}",
+            old.0,
+            if is_dead { " --dead" } else { "" }
+        ));
+    }
+    Ok(())
+}
+
+/// Whether a voter counts as a successor that has added itself before the command got through, as it does if it is
+/// started with `--join` during a fault. The configuration does not record why a member was added. So this holds for
+/// the member that was added last, provided that the cluster tolerates as many failures with one member less.
+fn has_joined_ahead(configuration: &Configuration, new: &Member) -> bool {
+    let count = configuration.those(Member::stays).count();
+    let is_newest = !configuration.is_first() && new.id.0 + 1 == configuration.next_id;
+    is_newest && count > 2 && count.is_multiple_of(2)
 }
 
 fn remove(
@@ -355,6 +374,40 @@ mod tests {
         }
         let one_stays = changed(&changed(&three(), "remove 0", &[]), "remove 1", &[]);
         assert!(ask(&one_stays, "remove 2", &[]).is_err_and(|why| why.contains("last member")));
+    }
+
+    #[test]
+    fn a_replacement_has_the_same_result_if_the_successor_has_joined_first() {
+        for (words, away) in [("replace 1 d:1", &[][..]), ("replace 1 d:1 dead", &[1])] {
+            let wanted = changed(&three(), words, away).advanced().advanced();
+            let mut joined = changed(&three(), "add d:1", away);
+            for _ in 0..3 {
+                let mut configuration = changed(&joined, words, away);
+                for _ in 0..2 {
+                    assert_eq!(ask(&configuration, words, away), Ok(None), "{words}");
+                    configuration = configuration.advanced();
+                }
+                assert_eq!(configuration.members, wanted.members, "{words}");
+                joined = joined.advanced();
+            }
+        }
+    }
+
+    #[test]
+    fn another_voter_is_refused_as_a_successor() {
+        let after = |before, words| changed(&before, words, &[]).advanced().advanced();
+        let four = after(three(), "add d:1");
+        let founders = Configuration::first(parse_list("a:1,b:1,c:1,d:1").expect("valid"));
+        for (configuration, words) in [
+            (four.clone(), "replace 0 c:1 dead"),
+            (founders, "replace 0 d:1 dead"),
+            (after(four, "add e:1"), "replace 0 e:1 dead"),
+            (after(three(), "replace 1 d:1"), "replace 0 d:1 dead"),
+            (after(three(), "remove 1"), "replace 0 c:1 dead"),
+        ] {
+            let refusal = ask(&configuration, words, &[0]).expect_err(words);
+            assert!(refusal.ends_with("members remove 0 --dead"), "{words}: {refusal}");
+        }
     }
 
     #[test]
