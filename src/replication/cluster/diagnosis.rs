@@ -71,8 +71,9 @@ impl Cluster {
             ));
         }
         if hello.cluster != cluster_id || hello.slots != slots {
-            // Nodes that don't vote yet may just have been given different member lists.
-            if hello.formed && greeting.names.contains(&own) {
+            // Nodes that don't vote yet may just have been given different member lists. A single node need not know
+            // the name under which it was dialed.
+            if hello.formed && (greeting.names.contains(&own) || self.peers.members.len() == 1) {
                 self.on_claimed(caller, wall_ms);
             }
             return Some(format!(

@@ -139,9 +139,11 @@ fn a_founder_that_lost_its_disk_is_no_second_cluster() {
     wait_for_members(&[a, b, c]);
     client(a, 0).wait_for("SET lock first", "OK");
     fleet.kill(c);
-    fleet.wipe(a);
-    fleet.restart(a);
-    wait_until_fenced(&fleet, a, &[&format!("--join {}", name(b))]);
+    for own_name in [name(a), format!("127.0.0.1:{a}")] {
+        fleet.wipe(a);
+        fleet.start(a, &["--advertise", &own_name]);
+        wait_until_fenced(&fleet, a, &[&format!("--join {}", name(b))]);
+    }
     fleet.restart(c);
     fleet.join(a, &[b]);
     client(a, 0).wait_for("GET lock", "first");
