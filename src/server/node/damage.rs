@@ -101,9 +101,9 @@ impl Damage {
             Repair::Failed => advice("no checkpoint fits on the disk")
                 .advise(Remedy::FreeDisk)
                 .then(", and ", keep_running),
-            Repair::NotNeeded if is_recovering => {
-                advice("this node recovers from its peers").advise(Remedy::Wait)
-            }
+            Repair::NotNeeded if is_recovering => advice("this node recovers from its peers")
+                .advise(Remedy::Wait)
+                .note(", unless the cluster is stuck"),
             Repair::NotNeeded if now < *found + SHOWN_FOR => {
                 advice("the files are repaired").then(", but ", Remedy::by_hand("check the disk"))
             }

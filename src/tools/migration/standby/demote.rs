@@ -94,8 +94,8 @@ impl Demote {
         if is_newer {
             return Err(Failure::Refused(format!(
                 "{nodes} was promoted, and has newer writes than {standby_of}; swap the addresses. To give up the \
-                 writes since the promotion instead, first run `quorate promote --detach` on {nodes}, and then on \
-                 {standby_of}"
+                 writes since the promotion instead, first run `quorate promote {nodes} --detach`, and then \
+                 `quorate promote {standby_of} --detach`"
             )));
         } else if let Some(successor) =
             shards.iter().find(|it| it.is_fenced()).and_then(|it| it.source.as_ref())

@@ -154,7 +154,7 @@ impl Promote {
             return Err(Failure::Refused(format!(
                 "{nodes} is fenced, and {open} is open. Run `quorate demote {nodes} --standby-of {open}`, which \
                  discards the writes that only {nodes} has. To keep this cluster instead, first run `quorate promote \
-                 --detach` on {open}, repeat this command, and demote {open}, which discards its newer writes"
+                 {open} --detach`, repeat this command, and demote {open}, which discards its newer writes"
             )));
         }
         let has_former = own.former_source.is_some();
