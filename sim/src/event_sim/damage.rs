@@ -81,7 +81,7 @@ impl Drive {
             let end = left.checked_sub(1).map_or(HEADER_SIZE, |last| frames[last].end);
             let (kept, gone) = bytes.split_at(end.min(bytes.len()));
             self.medium.put(newest, kept);
-            if !self.everysec && !self.is_closed() {
+            if !self.config.everysec && !self.is_closed() {
                 let cut = self.cut.get_or_insert_with(|| (newest.clone(), Vec::new()));
                 cut.1.splice(..0, gone.iter().copied());
             }
@@ -95,7 +95,7 @@ impl Drive {
         let left =
             memory_disk::verify(&mut self.sound().unwrap_or_else(|| self.copy()), &mut |_| {});
         let last = left.map(|verified| verified.last).unwrap_or_default();
-        let lost = last < if self.everysec { seen.last } else { seen.synced };
+        let lost = last < if self.config.everysec { seen.last } else { seen.synced };
         self.note_shorter(lost);
         self.lacks_frames |= cut && lost;
         lost
@@ -119,7 +119,7 @@ impl Drive {
         let left = left.map_or(u64::MAX, |verified| verified.last.0);
         let is_same = self.seen.is_some_and(|seen| seen.incarnation == incarnation);
         // With `everysec`, a starting node always detects the loss by itself.
-        let forgets = self.forgets && is_same && last > left && !self.everysec;
+        let forgets = self.forgets && is_same && last > left && !self.config.everysec;
         if forgets {
             (self.seen, self.forgets, self.shortened) = (None, false, true);
         }

@@ -55,8 +55,7 @@ pub(super) struct Drive {
     /// Whether there is new work to schedule since the last turn: a log write (first), and a `Part`, such as a part of
     /// a checkpoint (second).
     pub(super) asked: (bool, bool),
-    pub(super) everysec: bool,
-    has_small_frames: bool,
+    pub(super) config: Disks,
     synced_us: u64,
     /// Since when there has been unsynced data, if there is any.
     dirty_us: Option<u64>,
@@ -102,8 +101,8 @@ pub(super) struct Drive {
 }
 
 impl Drive {
-    pub(super) fn new(Disks { everysec, has_small_frames, .. }: Disks) -> Self {
-        Self { everysec, has_small_frames, ..Self::default() }
+    pub(super) fn new(config: Disks) -> Self {
+        Self { config, ..Self::default() }
     }
 
     /// Opens the disk for a new incarnation, and replays all entries.
@@ -125,7 +124,7 @@ impl Drive {
         // An empty disk has nothing to recover from.
         let disaster = disaster && !self.medium.names()?.is_empty();
         let run_info = RunInfo {
-            everysec: self.everysec,
+            everysec: self.config.everysec,
             boot: self.outages.to_string(),
             disaster,
             seen: self.seen,
@@ -151,7 +150,7 @@ impl Drive {
         let mut appender = opened.appender;
         appender.set_segment_size(segment_size);
         // Only some cases use padding, because writes into padding are never misdirected.
-        appender.set_padding(if self.everysec || segment_size > 1 << 20 { 0 } else { 1000 });
+        appender.set_padding(if self.config.everysec || segment_size > 1 << 20 { 0 } else { 1000 });
         self.seen = Some(appender.extent());
         self.appender = Some(appender);
         Ok(found)
@@ -174,7 +173,7 @@ impl Drive {
             return Ok(None);
         };
         appender.append(&mut self.medium, &job.entries, job.rotate)?;
-        if !self.everysec || job.sync || job.rotate || due {
+        if !self.config.everysec || job.sync || job.rotate || due {
             appender.sync(&mut self.medium)?;
             (self.synced_us, self.dirty_us) = (now_us, None);
             self.unsynced = false;
@@ -202,7 +201,8 @@ impl Drive {
     /// Returns the current time if this batch can be written within the turn.
     fn takes_at_once(&self, append: &Append<'_>) -> Option<u64> {
         let full = self.appender.as_ref().is_none_or(Appender::is_full);
-        let now_us = self.at_once_us.filter(|now_us| self.everysec && !self.is_due(*now_us))?;
+        let now_us =
+            self.at_once_us.filter(|now_us| self.config.everysec && !self.is_due(*now_us))?;
         (!append.sync && !append.rotate && !full).then_some(now_us)
     }
 
@@ -226,7 +226,7 @@ impl Drive {
             Some(Part::Entries(entries)) => {
                 let writer = self.writer.as_mut().expect("a checkpoint has begun");
                 writer.write(&mut self.medium, &entries)?;
-                if self.has_small_frames {
+                if self.config.has_small_frames {
                     writer.end_frame(&mut self.medium)?;
                 }
             }
@@ -560,7 +560,7 @@ impl World<'_> {
     /// Whether this turn can write the log before it ends. A disk that faults made slow never can.
     pub(super) fn may_log_at_once(&mut self, id: usize) -> bool {
         let host = &mut self.hosts[id];
-        if !host.drive.everysec || host.drive.slower_us > 0 {
+        if !host.drive.config.everysec || host.drive.slower_us > 0 {
             return false;
         }
         host.turns += 1;

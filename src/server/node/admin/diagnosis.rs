@@ -558,7 +558,8 @@ fn leader_problem(node: &Node, now: Now) -> Option<Advice> {
         None if down.is_empty() && lacks_quorum_of_change(node) => {
             let lost = select(node, |peer| !peer.votes_in_reach());
             because(&format!(
-                "a change of members has begun, and too few of the new members vote, because {lost} may have lost writes"
+                "a change of members has begun, and too few of the new members vote, because {lost} may have lost \
+                 writes"
             ))
             .then(
                 ". If their directories are the right ones, give up the writes that no disk has: ",
@@ -584,7 +585,7 @@ fn leader_problem(node: &Node, now: Now) -> Option<Advice> {
     })
 }
 
-/// Whether no election can succeed, because the voting members are no quorum of a configuration that is only in the log.
+/// Whether elections fail because the voting members are no quorum of a configuration that is only in the log.
 fn lacks_quorum_of_change(node: &Node) -> bool {
     node.strong.replicator.elections.are_stuck(node.strong.log())
         && !Quorums::of(node.raft().configuration()).is_met(node.peers.voting())

@@ -186,7 +186,7 @@ impl Chain<'_> {
                 return Err(wrong(&format!("advice does not say that it discards writes: {text}")));
             }
             ("demote", &[cluster, source]) => self.demote(cluster, source)?,
-            // That would give up the writes of the latest cluster. The run fails unless the news of it changes the advice.
+            // That would give up the writes of the latest cluster. The run fails if the advice stays.
             ("promote", _) if self.latest.is_some_and(|latest| latest != cluster) => {}
             ("promote", named) => self.promote(*named.first().unwrap_or(&cluster), &words)?,
             _ => return Err(wrong(&format!("the operator can't follow this advice: {text}"))),
