@@ -124,3 +124,49 @@ fn a_single_node_fills_no_lost_string_with_zeros_but_keeps_its_later_writes() {
         cluster.restart(0);
     }
 }
+
+/// Runs `requests`, damages one part of each checkpoint, and accepts the loss.
+fn salvaged(nodes: usize, requests: &[String], part: usize) -> Cluster {
+    let limits = Limits { checkpoint_slice: 300, ..Setup::default().limits };
+    let mut cluster = Cluster::new(Setup { limits, nodes, ..Setup::default() });
+    cluster.advance(Millis(3000));
+    for request in requests {
+        assert_eq!(ask(&mut cluster, 0, request), "OK", "{request}");
+    }
+    cluster.advance(Millis(1000));
+    (0..nodes).for_each(|node| assert_eq!(ask(&mut cluster, node, "SAVE"), "OK"));
+    for node in 0..nodes {
+        cluster.crash(node);
+        cluster.disk_mut(node).damage_checkpoint(part);
+    }
+    (0..nodes).for_each(|node| cluster.restart_after_disaster(node));
+    cluster.advance(Millis(10_000));
+    cluster
+}
+
+#[test]
+fn a_standby_and_a_fenced_cluster_refuse_writes_whichever_part_is_damaged() {
+    for start in ["FOLLOW START quorate://other:1 2", "FOLLOW START redis://other:1"] {
+        for (nodes, part) in [1, 3].into_iter().flat_map(|nodes| (0..4).map(move |at| (nodes, at)))
+        {
+            let mut cluster = salvaged(nodes, &["SET k 1".to_owned(), start.to_owned()], part);
+            let reply = ask(&mut cluster, 0, "SET k 2");
+            assert!(reply.starts_with("READONLY"), "{start}, {nodes} nodes, part {part}: {reply}");
+        }
+    }
+}
+
+/// The users take several parts, and the last of them has their stamp.
+#[test]
+fn the_next_change_of_users_keeps_those_that_were_in_a_damaged_part() {
+    let user = |at| format!("ACL SETUSER user{at} on >{VALUE} ~* +@all");
+    let requests = Vec::from_iter((0..8).map(user));
+    for (nodes, part) in [1, 3].into_iter().flat_map(|nodes| (2..6).map(move |at| (nodes, at))) {
+        let mut cluster = salvaged(nodes, &requests, part);
+        assert_eq!(ask(&mut cluster, 0, &user(8)), "OK");
+        for at in 0..=8 {
+            let reply = ask(&mut cluster, nodes - 1, &format!("AUTH user{at} {VALUE}"));
+            assert_eq!(reply, "OK", "user{at}, {nodes} nodes, part {part}");
+        }
+    }
+}

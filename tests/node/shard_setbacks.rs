@@ -1,7 +1,10 @@
 //! Shards whose members all go back to older disks (S11).
 
 use crate::stage::Stage;
-use base::shards::{ShardId, ShardState};
+use base::{
+    probe::{Mutant, plant},
+    shards::{ShardId, ShardState},
+};
 use harness::cluster::Setup;
 use serde_json::Value;
 use std::ops::Range;
@@ -71,6 +74,56 @@ impl Stage {
     fn recover(&mut self, shard: usize) {
         assert_eq!(self.ask(self.leader(shard), "SHARDS RECOVER"), "+OK");
         self.run(2000);
+    }
+
+    /// Stops these nodes, and damages the part of their checkpoints that has the shard state.
+    fn lose_shard_state(&mut self, nodes: Range<usize>) {
+        nodes.clone().for_each(|node| assert_eq!(self.ask(node, "SAVE"), "+OK"));
+        for node in nodes {
+            self.cluster.crash(node);
+            self.cluster.disk_mut(node).damage_checkpoint(2);
+        }
+    }
+
+    fn start_cold(&mut self, nodes: Range<usize>) {
+        for node in nodes {
+            self.cluster.restart_after_disaster(node);
+            self.cluster.wake(node);
+        }
+    }
+
+    /// Whether the nodes answer a read or a write of `key` in the next seconds. The requests don't wait for each
+    /// other, so some are waiting when a leader is elected.
+    fn answers_any(&mut self, nodes: Range<usize>, key: &str) -> bool {
+        let mut clients = Vec::new();
+        for _ in 0..20 {
+            for node in nodes.clone() {
+                for request in [format!("GET {key}"), format!("SET {key} lost")] {
+                    clients.push(self.send(node, &request));
+                }
+            }
+            self.run(200);
+        }
+        self.run(8000);
+        let mut replies = Vec::from_iter(clients.into_iter().map(|client| self.heard(client)));
+        replies.extend(nodes.map(|node| self.ask_in(2, node, &format!("SET {key} lost"))));
+        replies.iter().any(|reply| !["-NOREPLICAS", "-INDOUBT"].contains(&reply.as_str()))
+    }
+
+    fn problems(&mut self, node: usize) -> String {
+        self.json(node, "STATUSJSON")["problems"].to_string()
+    }
+
+    /// Starts the other shard, which was down, and makes `shard` a shard again.
+    fn rejoin(&mut self, shard: usize, node: usize) {
+        assert!(self.problems(node).contains("start the other shards"), "{}", self.problems(node));
+        self.start(1 - shard);
+        self.run(8000);
+        // The second time is for the slots that it has lost.
+        (0..2).for_each(|_| self.recover(shard));
+        assert!(!self.problems(node).contains("shard_behind"), "{}", self.problems(node));
+        assert_eq!(self.ask(node, ["GET K2", "GET K0"][shard]), ["new", "old"][shard]);
+        self.write(node, "K0 last K2 last");
     }
 }
 
@@ -231,6 +284,99 @@ pub(crate) fn a_cluster_that_has_forgotten_that_it_is_a_shard_serves_nothing_unt
     stage.recover(0);
     let right = format!("{}forgotten, new new old old", "-NOREPLICAS ".repeat(6));
     assert_eq!(format!("{early}, {} {}", stage.read(0, "K2"), stage.read(1, "K0")), right);
+}
+
+#[test]
+fn a_shard_whose_checkpoints_have_lost_the_shard_state_serves_nothing_until_it_rejoins() {
+    for (nodes, shard) in [(1, 0), (3, 0), (3, 1)] {
+        let mut stage = after_move(nodes);
+        let (members, key) = (stage.members(shard), ["K2", "K0"][shard]);
+        stage.stop(1 - shard);
+        stage.lose_shard_state(members.clone());
+        stage.start_cold(members.clone());
+        assert!(!stage.answers_any(members.clone(), key), "{nodes} nodes, shard {shard}");
+        stage.stop(shard);
+        stage.start(shard);
+        assert!(!stage.answers_any(members.clone(), key), "after a restart");
+        stage.rejoin(shard, members.start);
+    }
+}
+
+#[test]
+fn one_damaged_member_keeps_empty_ones_from_serving_the_slots_of_other_shards() {
+    let answers = |bug| {
+        let mut stage = after_move(3);
+        stage.lose_shard_state(2..3);
+        stage.stop(1);
+        plant(bug);
+        for node in 0..2 {
+            stage.cluster.crash(node);
+            stage.cluster.start(node);
+            stage.cluster.crash(node);
+        }
+        stage.start_cold(0..3);
+        let answers = stage.answers_any(0..3, "K2");
+        plant(None);
+        answers
+    };
+    assert_eq!([None, Some(Mutant::ForgetsShards)].map(answers), [false, true]);
+}
+
+#[test]
+fn a_log_from_before_the_first_shard_was_added_serves_nothing_after_a_rescue() {
+    let mut stage = Stage::new(2, 3);
+    stage.cluster.crash(0);
+    stage.run(2000);
+    assert_eq!(stage.ask(1, "SHARDS ADD localhost:9003"), ":1");
+    stage.run(3000);
+    stage.write(1, "K2 new");
+    stage.stop(1);
+    stage.lose_shard_state(1..3);
+    stage.start(0);
+    stage.run(5000);
+    stage.send(0, "MEMBERS RESCUE NONE ACCEPT-LOSS");
+    assert!(!stage.answers_any(0..3, "K2"));
+    stage.rejoin(0, 0);
+}
+
+#[test]
+fn a_shard_without_its_state_rejoins_after_a_rescue_has_removed_a_member() {
+    let mut stage = after_move(3);
+    stage.stop(1);
+    stage.lose_shard_state(0..3);
+    for node in 0..2 {
+        stage.cluster.restart(node);
+        stage.cluster.wake(node);
+    }
+    stage.run(5000);
+    stage.send(0, "MEMBERS RESCUE 2 ACCEPT-LOSS");
+    assert!(!stage.answers_any(0..2, "K2"));
+    stage.rejoin(0, 0);
+}
+
+#[test]
+fn a_cluster_whose_other_shards_were_removed_serves_again_when_an_operator_says_so() {
+    for nodes in [1, 3] {
+        let mut stage = after_move(nodes);
+        assert_eq!(stage.ask(0, "SHARDS REMOVE 1"), "+OK");
+        stage.run(5000);
+        stage.stop(1);
+        stage.lose_shard_state(0..nodes);
+        stage.start_cold(0..nodes);
+        stage.run(3000);
+        let early = stage.ask(stage.leader(0), "SHARDS RECOVER");
+        assert!(!stage.answers_any(0..nodes, "K2"));
+        assert_eq!(early, "-ERR", "running shards might not have found it yet");
+        assert!(stage.problems(0).contains("SHARDS RECOVER"));
+        stage.recover(0);
+        for _ in 0..2 {
+            stage.run(3000);
+            (0..nodes).for_each(|node| stage.write(node, "K0 last K2 last"));
+            assert!(!stage.problems(0).contains("shard_"), "{}", stage.problems(0));
+            stage.stop(0);
+            stage.start(0);
+        }
+    }
 }
 
 #[test]

@@ -109,6 +109,7 @@ pub use crate::{
     },
     request_id::{OriginId, RequestId, Sender},
     shard::{
+        lost_state::Mark,
         rollback::{Certainty, Rollback, unverified},
         state::Shard,
         transfer::{Obstacle, Progress, Step, Transfer},

@@ -40,12 +40,13 @@ impl Engine {
         if has_requests && !self.log().allowance.holds_attempts {
             self.replicator.snapshots.on_requests(turn.now.mono);
         }
-        let mut own = if self.log().allowance.holds_attempts { 0 } else { queued };
+        let holds_attempts = self.log().allowance.holds_attempts || self.shard.is_forgotten;
+        let mut own = if holds_attempts { 0 } else { queued };
         while self.serve_due_blocked(turn, budget) {
             let runs_remote = self.has_remote_jobs()
                 && self.log().takes_writes()
                 && self.log().has_room_for_requests()
-                && !self.log().allowance.holds_attempts
+                && !holds_attempts
                 && !Shard::is_unverified(self.log(), turn.tables);
             if own == 0 && !runs_remote {
                 break;

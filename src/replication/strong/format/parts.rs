@@ -14,7 +14,8 @@
 //! The log contains Raft records and `numbers`. A checkpoint contains a snapshot, from `begin` to `end`, followed by
 //! the term and vote (the promise) and the entries after the snapshot. A follower that is far behind is sent a snapshot
 //! in the same parts. If the time of the snapshot's last entry is known, the first `keys` part has only a note with
-//! that time, followed by another if a standby is registered, and by one with the starts of the terms.
+//! that time, followed by another if a standby is registered, and by one with the starts of the terms. The last
+//! `keys` part repeats the following state, if there is one, so that one damaged part does not open a standby (L29).
 //!
 //! The snapshot in a backup starts with `backup` instead. In a restored directory that snapshot takes effect only if
 //! `adopted` follows before any Raft record, because the node may instead be replacing a lost disk in a running
@@ -163,6 +164,8 @@ pub(crate) struct SnapshotWriter {
     /// The notes of the second part, until they are written.
     notes: Vec<u8>,
     slices: Slices,
+    /// The following state, until it is repeated in the last part. `None` before the first slice, which has it.
+    following: Option<Vec<u8>>,
     parts: u64,
     is_done: bool,
 }
@@ -180,13 +183,20 @@ impl SnapshotWriter {
             Note::TermStarts(&starts).encode(&mut notes);
         }
         Part::encode_begin(head, &mut first);
-        Self { first, notes, slices, parts: 0, is_done: false }
+        Self { first, notes, slices, following: None, parts: 0, is_done: false }
     }
 
     pub(crate) fn for_backup(version: Version, slices: Slices) -> Self {
         let mut first = Vec::new();
         Part::encode_backup(version, &mut first);
-        Self { first, notes: Vec::new(), slices, parts: 0, is_done: false }
+        Self {
+            first,
+            notes: Vec::new(),
+            slices,
+            following: Some(Vec::new()),
+            parts: 0,
+            is_done: false,
+        }
     }
 
     pub(crate) const fn is_done(&self) -> bool {
@@ -212,7 +222,13 @@ impl SnapshotWriter {
                 SliceKind::Piece => PIECE,
             });
             self.parts += 1;
+            let start = out.len();
             self.slices.write(tables, size, out);
+            self.following.get_or_insert_with(|| following_in(&out[start..]));
+        } else if let Some(following) = self.following.take().filter(|it| !it.is_empty()) {
+            out.push(KEYS);
+            self.parts += 1;
+            out.extend(following);
         } else {
             Body::of(out).u8(END).u64(self.parts);
             self.is_done = true;
@@ -223,6 +239,16 @@ impl SnapshotWriter {
     pub(crate) fn abandon(&mut self, tables: &mut Tables) {
         self.slices.abandon(tables);
     }
+}
+
+/// Returns the changes of the following state in the first slice of a snapshot. Only the shard state precedes them.
+fn following_in(slice: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    (Change::all(slice).flatten())
+        .skip_while(|change| matches!(change, Change::ShardState { .. }))
+        .take_while(|change| matches!(change, Change::Following { .. }))
+        .for_each(|change| change.encode(&mut out));
+    out
 }
 
 /// Loads the parts of a snapshot into the tables.

@@ -4,6 +4,7 @@ use super::state::Leader;
 use crate::{
     replication::raft_log::RaftLog,
     shard::{
+        lost_state::Mark,
         rollback::Certainty,
         state::{Shard, log_shard_state},
     },
@@ -17,7 +18,7 @@ use base::{
 use data::{
     command::search,
     store::strong::{Libraries, StrongDb},
-    tx::{Options, Tx},
+    tx::{Mode, Options, Tx},
 };
 
 /// Adds changes to the log, if this node leads. The tables match its role and commit index.
@@ -84,6 +85,18 @@ impl Writer<'_, '_> {
             leader.moves.start_over(tables.keys.slots());
             self.propose_shard_state(&shard_state);
         }
+    }
+
+    /// Logs the mark of a lost shard state. Returns false if this node can't do so at the moment.
+    pub fn set_mark(&mut self, mark: Mark) -> bool {
+        let Some(Mode::Leader { floor }) = self.log.writing_mode() else { return false };
+        let tables = &mut *self.turn.tables;
+        let change = mark.change(Version::from_bits(tables.version().max(floor).to_bits() + 1));
+        tables.apply_at(change, None);
+        change.encode(&mut self.log.entry);
+        self.log.propose(tables);
+        *self.wants_turn = true;
+        true
     }
 
     /// Logs another shard's encoded libraries, unless this shard has the same or later ones (S12). Returns false if

@@ -6,7 +6,7 @@ use raft::TERMS_SKIPPED;
 /// Why a shard does not serve its slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rollback {
-    /// Other shards list this cluster as a shard, but its log has no shard state.
+    /// Other shards or a member know this cluster as a shard, but its log has no shard state.
     Forgotten,
     /// The shard has taken over slots of which its log has no record. It serves its other slots.
     Orphans,
@@ -29,6 +29,12 @@ impl Rollback {
     pub const OF_THIS_CLUSTER: &str = "running shards list this cluster as one of them, and this node's data \
         says nothing of that, so it serves nothing; start members with newer data, or stop those shards, or send \
         SHARDS RECOVER to its leader, which deletes the keys of their slots here";
+
+    /// The same, if no other shard has been heard from.
+    pub const OF_LOST_STATE: &str = "this cluster has been one of several shards, and has lost the record of which \
+        slots it owns, so it serves nothing; start the other shards, and send SHARDS RECOVER to this cluster's leader \
+        when they list it. Without running shards, that makes it serve all slots, which is right only if no other \
+        shard is left";
 
     pub const fn name(self) -> &'static str {
         match self {

@@ -7,6 +7,7 @@
 
 use super::{
     logged_replies::LoggedReplies,
+    lost_state::{LostState, Mark},
     rollback::{Certainty, Rollback},
     transfer::Transfer,
 };
@@ -50,10 +51,13 @@ pub struct Shard {
     was_unverified: bool,
     /// See [`Rollback::Forgotten`].
     pub is_forgotten: bool,
+    /// Whether running shards list this node as a member of a shard, although its log has no shard state.
+    pub is_reminded: bool,
+    pub lost_state: LostState,
     /// Whether this node found, when it last led, that the shard has taken over slots of which its log has no record.
     pub has_orphans: bool,
     /// The term before the last disaster recovery start, if no member had lost more than unsynced writes.
-    pub(crate) synced_in: Option<Term>,
+    pub synced_in: Option<Term>,
 }
 
 impl Shard {
@@ -93,6 +97,11 @@ impl Shard {
         } else {
             (self.has_orphans && leads).then_some(Rollback::Orphans)
         }
+    }
+
+    /// Explains why a [`Rollback::Forgotten`] shard serves nothing, and what to do.
+    pub const fn forgotten_cause(&self) -> &'static str {
+        if self.is_reminded { Rollback::OF_THIS_CLUSTER } else { Rollback::OF_LOST_STATE }
     }
 
     /// Restarts the retention times of what is kept for other shards, because some node has been busy until now.
@@ -142,6 +151,8 @@ impl Shard {
         });
         if newer.is_some() {
             self.committed = newer.cloned();
+        } else if self.is_forgotten && Mark::of(tables) == Mark::Lost {
+            self.committed.take_if(|_| tables.metadata.shard_state().is_none());
         }
         // Databases 1 and 2 use the committed shard state, so they wait for it.
         let is_awaited =

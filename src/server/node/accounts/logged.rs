@@ -60,6 +60,14 @@ impl LoggedCopy {
         self.users.value(name).filter(|_| name != DEFAULT_USER || !self.resets(&self.users))
     }
 
+    /// Whether `users` are older than this copy, or lack some that were in a damaged part of a checkpoint (L29).
+    pub(crate) fn has_more_than(&self, users: &Catalog) -> bool {
+        let count = |it: &Catalog| it.entries.values().filter(|user| user.value.is_some()).count();
+        let may_lack =
+            users.number == self.stamp() && users.entries.len() < self.users.entries.len();
+        users.number < self.stamp() || (may_lack && count(users) < count(&self.users))
+    }
+
     /// Whether `users` still has the default user that an operator has reset.
     pub(crate) fn resets(&self, users: &Catalog) -> bool {
         self.reset.is_some_and(|reset| users.version(DEFAULT_USER) == reset)

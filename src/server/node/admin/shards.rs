@@ -13,7 +13,7 @@ pub(super) fn shard_report(node: &Node, now: Now) -> Option<Report<'_>> {
 /// Returns the problems of shards. A missing leader in this node's own shard is reported as a different problem.
 pub(super) fn shard_problems(node: &Node, now: Now) -> Vec<(Kind, Advice)> {
     if node.strong.shard.is_forgotten {
-        return vec![Report::forgotten()];
+        return vec![Report::forgotten(node.strong.shard.forgotten_cause())];
     }
     shard_report(node, now).map(|report| report.problems(false)).unwrap_or_default()
 }

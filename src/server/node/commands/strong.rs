@@ -24,7 +24,7 @@ use data::{
     store::PREFETCH_MAX,
     tx::{Context, Watched},
 };
-use strong::{Address, Engine, Rollback};
+use strong::{Address, Engine};
 
 /// Bytes that a request counts for in its connection's output limit, in addition to its own size.
 const REQUEST_COST: usize = 64;
@@ -203,7 +203,7 @@ pub(super) fn submit_admitted(
 #[inline(always)]
 fn check_shard(strong: &Engine) -> Result<(), String> {
     if strong.shard.is_forgotten {
-        return Err(format!("NOREPLICAS {}", Rollback::OF_THIS_CLUSTER));
+        return Err(format!("NOREPLICAS {}", strong.shard.forgotten_cause()));
     }
     Ok(())
 }

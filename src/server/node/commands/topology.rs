@@ -76,7 +76,7 @@ pub(super) fn recover_shard<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    match call.node.recover_shard() {
+    match call.node.recover_shard(call.now) {
         Ok(()) => ok(reply),
         Err(why) => fail(why, reply),
     }

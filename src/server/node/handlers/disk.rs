@@ -17,7 +17,7 @@ use cluster::Startup;
 use data::store::strong::{Feature, Standing};
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss, Seq};
 use raft::DataLoss;
-use strong::{Engine, Replicator};
+use strong::{Engine, Mark, Replicator};
 
 const MAY_HAVE_LOST_SHARD_STATE: &str = "this node is the only member of a shard and has lost a part of its log, \
     which may have said which slots it owns. Save its keys with `quorate backup DIR FILE`, and start it with \
@@ -101,12 +101,13 @@ impl Node {
             self.note_lost_end();
         }
         self.resume_strong(now, &found);
-        if self.tables.metadata.sharded().is_some() {
+        if self.tables.metadata.sharded().is_some() || Mark::of(&self.tables) == Mark::Lost {
             self.expect_shards();
         } else if lost && found.had_shards && !planted(Mutant::ForgetsShards) {
             self.ensure_shards();
             self.levels.iter_mut().for_each(|levels| levels.on_shard_state_lost());
         }
+        super::shards::update_lost_state(self, now);
         let startup = Startup {
             directory_id: found.directory_id,
             history: found.history.clone(),

@@ -17,7 +17,7 @@ use base::{
     probe::{Mutant, planted},
     record::{Db, NodeId},
     shards::{Catalog, ShardId, ShardState},
-    time::Now,
+    time::{Millis, Now},
 };
 use data::{
     crossings::Crossings,
@@ -25,10 +25,14 @@ use data::{
 };
 use net::Target;
 use std::sync::Arc;
-use strong::{Engine, Hooks, OriginId};
+use strong::{Engine, Hooks, Mark, OriginId};
 
 const NOT_THE_LEADER: &str =
     "ERR this node does not lead its shard; send SHARDS RECOVER to the one that does";
+const AWAITS_SHARDS: &str =
+    "ERR running shards may not have found this cluster yet; try again in 10 seconds";
+/// How long running shards may take to remind a cluster that has lost its shard state.
+const REMINDER_WAIT: Millis = Millis(10_000);
 
 macro_rules! local_status {
     ($node:ident) => {{
@@ -162,12 +166,18 @@ impl Node {
         let settings = memory::of_strong(self.databases(), self.settings());
         let shortage = self.capacity.shortage(self.databases(), &settings);
         self.strong.shard.shortage = shortage;
+        if let Some(mark) = update_lost_state(self, now)
+            && self.strong.log().takes_writes()
+        {
+            self.with_strong(now, |strong, turn| strong.writer(turn).set_mark(mark));
+        }
         let Some(mut shards) = self.shards.take() else { return };
         shards.send_crossings(self.members.me(), || self.crossings());
         let (address, shard_state) =
             (self.members.address(self.members.me()), self.tables.metadata.shard_state());
-        self.strong.shard.is_forgotten =
+        self.strong.shard.is_reminded =
             shards.is_reminded(now.mono, address, shard_state.is_some());
+        self.strong.shard.is_forgotten |= self.strong.shard.is_reminded;
         if shards.is_review_due(&self.strong) {
             let own = local_status!(self).own_state(&self.strong);
             self.with_strong(now, |strong, turn| shards.review(&own, strong, turn));
@@ -201,9 +211,16 @@ impl Node {
     }
 
     /// Handles SHARDS RECOVER: lets this node's shard continue despite its current rollback to an older state, if there
-    /// is one.
-    pub(crate) fn recover_shard(&mut self) -> Result<(), &'static str> {
+    /// is one. A cluster that has lost its shard state, and that no shard has reminded, goes on alone.
+    pub(crate) fn recover_shard(&mut self, now: Now) -> Result<(), &'static str> {
         self.strong.serving_term().ok_or(NOT_THE_LEADER)?;
+        if let Some(since) = self.strong.shard.lost_state.since
+            && !self.strong.shard.is_reminded
+        {
+            let is_logged = since + REMINDER_WAIT <= now.mono
+                && self.with_strong(now, |strong, turn| strong.writer(turn).set_mark(Mark::Alone));
+            return if is_logged { Ok(()) } else { Err(AWAITS_SHARDS) };
+        }
         self.shards.iter_mut().for_each(|shards| shards.accept(self.strong.rollback()));
         Ok(())
     }
@@ -214,6 +231,22 @@ impl Node {
         let shards = self.shards.as_deref().unwrap_or(&unused);
         shards.report(now.mono, (local_status!(self), &self.strong), as_json)
     }
+}
+
+/// Closes a node whose cluster has lost its shard state (S13). Returns the mark that a leader must log, if any.
+pub(super) fn update_lost_state(node: &mut Node, now: Now) -> Option<Mark> {
+    let (levels, Engine { shard, replicator, .. }) = (node.levels.as_mut()?, &mut node.strong);
+    // A committed shard state is synced, so a power failure does not lose it.
+    let knows_of_shards =
+        levels.has_shards() || (levels.has_lost_state() && shard.synced_in.is_none());
+    let mark = shard.lost_state.update(now.mono, knows_of_shards, &replicator.log, &node.tables);
+    shard.is_forgotten = shard.lost_state.since.is_some();
+    if shard.is_forgotten {
+        levels.warn();
+    } else if Mark::of(&node.tables) == Mark::Alone {
+        levels.dismiss_warnings();
+    }
+    mark
 }
 
 /// The catalog of all shards.

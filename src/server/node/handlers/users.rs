@@ -166,14 +166,14 @@ impl Node {
     /// default user. Must run before the requests of a turn.
     pub(crate) fn complete_logged_users(&mut self, now: Now) {
         let (copy, logged) = (&self.clients.accounts.logged, self.tables.metadata.users());
-        let is_due = logged.catalog.number < copy.stamp() || copy.resets(&logged.catalog);
+        let is_due = copy.has_more_than(&logged.catalog) || copy.resets(&logged.catalog);
         if !is_due || !self.strong.log().takes_writes() {
             return;
         }
         let (copy, requested) = (copy.clone(), Version::at_unix_ms(now.wall_ms, self.members.me()));
         self.with_strong(now, |strong, turn| {
             strong.writer(turn).change_users(|tx| {
-                if tx.users().number < copy.stamp() {
+                if copy.has_more_than(tx.users()) {
                     tx.set_users(copy.users());
                 }
                 if copy.resets(tx.users()) {

@@ -197,7 +197,8 @@ net::encodings! {
             let obstacle = match state.role.rollback {
                 Some(Rollback::Orphans) => Some((state.role.shard, Obstacle::Misfit)),
                 Some(Rollback::Unverified) => Some((state.role.shard, Obstacle::Incomplete)),
-                Some(Rollback::Forgotten) | None => state.obstacle,
+                Some(Rollback::Forgotten) => Some((state.role.shard, Obstacle::Disturbed)),
+                None => state.obstacle,
             };
             let mut reach = state.role.reach;
             reach.missed &= !IS_SUPPORTED;
@@ -215,7 +216,8 @@ net::encodings! {
             let own = state.obstacle.take_if(|(shard, _)| *shard == state.role.shard);
             state.role.rollback = own.map(|(_, obstacle)| match obstacle {
                 Obstacle::Misfit => Rollback::Orphans,
-                Obstacle::Disturbed | Obstacle::Full | Obstacle::Incomplete => Rollback::Unverified,
+                Obstacle::Disturbed => Rollback::Forgotten,
+                Obstacle::Full | Obstacle::Incomplete => Rollback::Unverified,
             });
             Some(state)
         };

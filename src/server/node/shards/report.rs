@@ -110,7 +110,7 @@ impl Report<'_> {
         let rollback = self.rollback(id)?;
         let (first, then) = match rollback {
             Rollback::Forgotten if id == self.me => {
-                return Some(Self::forgotten());
+                return Some(Self::forgotten(Rollback::OF_THIS_CLUSTER));
             }
             Rollback::Forgotten => ("start it with newer data", "makes it a shard again"),
             Rollback::Orphans => ("start it with newer data", "serves these slots empty"),
@@ -126,9 +126,8 @@ impl Report<'_> {
     }
 
     /// Returns the problem of a node whose data do not say that its cluster is a shard.
-    pub(crate) fn forgotten() -> (Kind, Advice) {
-        let (finding, steps) =
-            Rollback::OF_THIS_CLUSTER.split_once("; ").expect("the text has both parts");
+    pub(crate) fn forgotten(cause: &'static str) -> (Kind, Advice) {
+        let (finding, steps) = cause.split_once("; ").expect("the text has both parts");
         (Kind::ShardBehind, Advice::by_hand(finding, steps))
     }
 

@@ -36,11 +36,16 @@ impl Shards {
         let has_forgotten = state.role.cluster == 0
             && is_current
             && assignment.get(me).is_some_and(|own| own.id != shard)
-            && assignment.get(shard).is_some_and(|listed| is_listed(listed, &state.members))
+            && assignment.get(shard).is_some_and(|listed| {
+                // A rescue may have removed members, but a new cluster may also reuse an address.
+                let admits_it = state.role.rollback == Some(Rollback::Forgotten);
+                is_listed(listed, &state.members)
+                    && (admits_it || listed.members.len() == state.members.len())
+            })
             && shard_link.lost_for(now) >= Some(self.timing.request);
         if state.role.hosts.is_some() {
-            shard_link.finding.rollback =
-                has_forgotten.then_some(Rollback::Forgotten).or(state.role.rollback);
+            let reported = state.role.rollback.filter(|it| *it != Rollback::Forgotten);
+            shard_link.finding.rollback = has_forgotten.then_some(Rollback::Forgotten).or(reported);
         }
         // A member without a leader may also have no peer from which it could learn of the shards (S8).
         let may_not_know =
@@ -235,9 +240,7 @@ impl Shards {
     }
 }
 
-/// Whether a shard has joined, and has exactly these members.
+/// Whether a shard has joined, and has all these members.
 fn is_listed(shard: &Shard, members: &[MemberAddress]) -> bool {
-    shard.phase != Phase::Joining
-        && shard.members.len() == members.len()
-        && members.iter().all(|member| shard.members.contains(member))
+    shard.phase != Phase::Joining && members.iter().all(|member| shard.members.contains(member))
 }

@@ -23,7 +23,6 @@ use base::{
 use data::command::op::{Answer, KeptOp};
 use leaderless::TOO_LATE;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use strong::Rollback;
 
 /// The pause after a round in which nothing was answered.
 const RETRY: Millis = Millis(5);
@@ -304,7 +303,11 @@ impl PendingRequests {
             return pending.left.push(item);
         }
         pending.has_progress = true;
-        let own = context.strong.shard.is_forgotten.then(|| Rollback::OF_THIS_CLUSTER.to_owned());
+        let own = context
+            .strong
+            .shard
+            .is_forgotten
+            .then(|| context.strong.shard.forgotten_cause().to_owned());
         let why =
             own.or_else(|| context.shards.rollback_cause(now, shard)).unwrap_or_else(|| why(shard));
         self.fail(&item, Refusal::new(why).reply(item.job.is_read()));

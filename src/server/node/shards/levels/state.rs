@@ -114,6 +114,15 @@ impl Levels {
         self.gate.has_lost_state = true;
     }
 
+    pub(crate) const fn has_lost_state(&self) -> bool {
+        self.gate.has_lost_state
+    }
+
+    /// Forgets the signs of shards, because an operator has said that no other shard is left.
+    pub(crate) const fn dismiss_warnings(&mut self) {
+        (self.gate.is_warned, self.gate.has_lost_state) = (false, false);
+    }
+
     /// Updates the committed shard state, and whether this node may serve by it.
     pub(crate) fn follow(
         &mut self,
