@@ -140,3 +140,8 @@ fn writes_in_pieces_are_no_sign_of_life_of_a_machine_that_is_off() {
 fn a_script_that_is_loaded_during_a_transfer_of_the_leadership_may_reach_other_nodes_later() {
     assert_eq!(failure(include_str!("regressions/script_loaded_during_a_transfer.json")), None);
 }
+
+#[test]
+fn a_learner_of_which_a_rescue_has_never_heard_may_join_again() {
+    assert_eq!(failure(include_str!("regressions/learner_unknown_to_a_rescue.json")), None);
+}

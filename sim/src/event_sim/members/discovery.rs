@@ -104,7 +104,10 @@ impl World<'_> {
     ) -> Result<(), Failure> {
         for member in &before.members {
             let Some(later) = next.get(member.id) else {
-                self.membership.removals.insert(member.address.clone(), next.clone());
+                // A rescue that has never heard of a new member leaves no trace of it, so it may join again.
+                if member.id.0 < next.next_id {
+                    self.membership.removals.insert(member.address.clone(), next.clone());
+                }
                 continue;
             };
             let is_declared = self.membership.commands.iter().any(|it| it.declares_dead(member.id));
