@@ -11,7 +11,7 @@ use crate::{
     upgrade::Import,
 };
 use base::{record::Version, time::Instant};
-use data::store::strong::Tables;
+use data::store::strong::{Change, FENCE_STREAM, Tables};
 use log::Entry;
 use raft::{DataLoss, Position, Record, Snapshot};
 
@@ -154,9 +154,21 @@ pub(crate) fn maybe_salvage(log: &mut RaftLog, tables: &mut Tables) {
     if matches!(log.content, Content::Damaged) {
         // A version identifies the contents of the tables (I1), so the loss counts as a change.
         tables.skip(log.import().floor(snapshot.last.term));
+        forget_positions(tables);
         let head = Head::new(tables.version(), log.import(), snapshot);
         let Applied { time_ms, has_standby, .. } = log.applied;
         log.content = Content::Loaded(Head { time_ms, has_standby, ..head });
+    }
+}
+
+/// Makes a standby copy its source anew, because its keys are not those of its positions.
+fn forget_positions(tables: &mut Tables) {
+    let (following, version) = (tables.metadata.following(), tables.version());
+    let streams = following.positions().map(|(stream, _)| stream.to_vec());
+    let is_copied =
+        |it: &Vec<u8>| following.standby_source().is_some() && it != FENCE_STREAM.as_bytes();
+    for stream in Vec::from_iter(streams.filter(is_copied)) {
+        tables.apply_at(Change::Following { version, stream: &stream, value: &[] }, None);
     }
 }
 
