@@ -175,8 +175,8 @@ fn the_next_change_of_users_keeps_those_that_were_in_a_damaged_part() {
 fn a_standby_that_may_lack_keys_has_no_complete_copy() {
     let apply = r#"FOLLOW APPLY 0 s "" 1 "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\n1\r\n""#;
     let requests = ["FOLLOW START quorate://other:1 2", apply].map(str::to_owned);
-    for part in 0..4 {
-        let reply = ask(&mut salvaged(3, &requests, part), 0, "GET k");
-        assert!(reply.contains("no complete copy"), "part {part}: {reply}");
+    for (nodes, part) in [1, 3].into_iter().flat_map(|nodes| (0..4).map(move |at| (nodes, at))) {
+        let reply = ask(&mut salvaged(nodes, &requests, part), 0, "GET k");
+        assert!(reply.contains("no complete copy"), "{nodes} nodes, part {part}: {reply}");
     }
 }

@@ -16,7 +16,7 @@ use base::{
 };
 use data::{
     audit::Flush,
-    store::strong::{Change, Savepoint, Tables},
+    store::strong::{Change, FENCE_STREAM, Savepoint, Tables},
 };
 use raft::{Index, Payload, Position, Raft, Term};
 
@@ -196,5 +196,17 @@ fn apply_after_loss(
             _ if lacks_base(tables, change) => tables.skipped += 1,
             _ => tables.apply_at(change, None),
         }
+    }
+    forget_positions(tables);
+}
+
+/// Makes a standby copy its source anew, because its keys are not those of its positions.
+pub(super) fn forget_positions(tables: &mut Tables) {
+    let (following, version) = (tables.metadata.following(), tables.version());
+    let streams = following.positions().map(|(stream, _)| stream.to_vec());
+    let is_copied =
+        |it: &Vec<u8>| following.standby_source().is_some() && it != FENCE_STREAM.as_bytes();
+    for stream in Vec::from_iter(streams.filter(is_copied)) {
+        tables.apply_at(Change::Following { version, stream: &stream, value: &[] }, None);
     }
 }

@@ -2,7 +2,12 @@
 
 use std::collections::VecDeque;
 
-use super::{applied::Applied, detached::Detached, raft_log::RaftLog, snapshots::Content};
+use super::{
+    applied::{Applied, forget_positions},
+    detached::Detached,
+    raft_log::RaftLog,
+    snapshots::Content,
+};
 use crate::{
     format::{
         parts::{Head, Part, SnapshotReader, SnapshotWriter, load_keys, position_of_backup},
@@ -11,7 +16,7 @@ use crate::{
     upgrade::Import,
 };
 use base::{record::Version, time::Instant};
-use data::store::strong::{Change, FENCE_STREAM, Tables};
+use data::store::strong::Tables;
 use log::Entry;
 use raft::{DataLoss, Position, Record, Snapshot};
 
@@ -73,6 +78,7 @@ impl Disk {
                 }
                 if is_alone && self.lacks_changes {
                     log.applied.follows_loss_up_to = log.raft.last().index;
+                    forget_positions(tables);
                 }
                 log.replay(tables);
                 log.raft.compact(log.committed().index);
@@ -158,17 +164,6 @@ pub(crate) fn maybe_salvage(log: &mut RaftLog, tables: &mut Tables) {
         let head = Head::new(tables.version(), log.import(), snapshot);
         let Applied { time_ms, has_standby, .. } = log.applied;
         log.content = Content::Loaded(Head { time_ms, has_standby, ..head });
-    }
-}
-
-/// Makes a standby copy its source anew, because its keys are not those of its positions.
-fn forget_positions(tables: &mut Tables) {
-    let (following, version) = (tables.metadata.following(), tables.version());
-    let streams = following.positions().map(|(stream, _)| stream.to_vec());
-    let is_copied =
-        |it: &Vec<u8>| following.standby_source().is_some() && it != FENCE_STREAM.as_bytes();
-    for stream in Vec::from_iter(streams.filter(is_copied)) {
-        tables.apply_at(Change::Following { version, stream: &stream, value: &[] }, None);
     }
 }
 
