@@ -16,7 +16,7 @@ use migration::RedisFiles;
 
 use super::{
     dump_files::{base_path, placeholder, placeholder_hash},
-    record::{HEAD_SIZE, Kind, KnownFile, Outline, READ_SIZE, Record, hash_of},
+    record::{Kind, KnownFile, Outline, READ_SIZE, Record, hash_of},
 };
 
 /// The last bytes of a dump: a marker, and the checksum.
@@ -59,7 +59,7 @@ fn is_damaged_copy(path: &Path, known: &KnownFile) -> bool {
         Kind::AppendOnly if may_have_commands(path, size)? => Ok(false),
         Kind::AppendOnly | Kind::Snapshot => {
             let is_alike =
-                size == outline.size || size < HEAD_SIZE || Outline::of(path)?.head == outline.head;
+                size == outline.size || size == 0 || Outline::of(path)?.head == outline.head;
             io::Result::Ok(is_alike && !is_whole_dump(path, size)?)
         }
     };

@@ -23,7 +23,7 @@ const UNFINISHED: &str = "redis-files.tmp";
 const SIZE_MAX: u64 = 64 * 1024;
 pub(super) const READ_SIZE: usize = 256 * 1024;
 /// How many bytes at the start of a file identify it after it was cut short.
-pub(super) const HEAD_SIZE: u64 = 512;
+const HEAD_SIZE: u64 = 512;
 const CHECKSUM_FIELD: &str = r#","checksum":"#;
 /// What a record has unless it keeps stored users.
 const KEEPS_NO_USERS: &str = r#""keeps_users_with":null"#;

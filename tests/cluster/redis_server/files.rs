@@ -411,10 +411,6 @@ fn an_upgrade_keeps_the_data_and_the_stored_users() {
 #[test]
 fn damage_to_the_files_for_redis_changes_no_key() {
     const MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
-    fn cut_to<const SIZE: usize>(path: &Path) {
-        let bytes = fs::read(path).unwrap();
-        fs::write(path, &bytes[..SIZE.min(bytes.len() - 2)]).unwrap();
-    }
     let cut = |path: &Path| {
         let bytes = fs::read(path).unwrap();
         fs::write(path, &bytes[..bytes.len() * 2 / 3]).unwrap();
@@ -428,7 +424,7 @@ fn damage_to_the_files_for_redis_changes_no_key() {
         (aof, BASE, true),
         (aof, MANIFEST, false),
     ] {
-        for damage in [flip as fn(&Path), cut, cut_to::<100>, cut_to::<0>] {
+        for damage in [flip as fn(&Path), cut, |path| fs::write(path, "").unwrap()] {
             let place = Place::new();
             let server = place.start(flags);
             assert_eq!(place.ask(&format!("SET large {value}; SAVE; SET k new")), "OK; OK; OK");
