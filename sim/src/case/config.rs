@@ -121,7 +121,7 @@ pub struct Disks {
     /// The size at which the log begins a new segment.
     pub segment_size: u64,
     /// Whether each slice of a checkpoint is a frame, so that damage leaves a part of it, as in a large checkpoint.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_small_frames: bool,
 }
 

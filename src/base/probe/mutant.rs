@@ -172,8 +172,6 @@ named! {
         LeaseByEarlyClock => "lease_by_early_clock",
         /// L15: a sign of life of a follower renews the lease.
         BusyRenewsLease => "busy_renews_lease",
-        /// A follower takes a busy leader for dead.
-        IgnoresBusyLeader => "ignores_busy_leader",
         /// L17: a member votes before its promise has run out.
         VotesDespitePromise => "votes_despite_promise",
         /// L17: a member campaigns before its promise has run out.
@@ -436,6 +434,8 @@ named! {
         HandsOverTwice => "hands_over_twice",
         /// A standby whose source has lost its data is advised to detach, which leaves both open.
         AdvisesDetach => "advises_detach",
+        /// A follower takes a busy leader for dead.
+        IgnoresBusyLeader => "ignores_busy_leader",
         /// The status names no problem.
         HidesProblems => "hides_problems",
         /// A node that reaches no majority only reports that members are down, and stays ready.
