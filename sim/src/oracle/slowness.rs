@@ -21,9 +21,9 @@ const ORACLE: &str = "slowness";
 /// The Raft terms of a run.
 #[derive(Debug, Default)]
 pub struct Terms {
-    /// Those that nodes have been in since the first fault began.
+    /// The terms that nodes have been in since the first fault began.
     pub seen: BTreeSet<Term>,
-    /// Those whose leader has asked another member to succeed it.
+    /// The terms whose leader has asked another member to succeed it.
     pub transferred: BTreeSet<Term>,
 }
 

@@ -44,7 +44,7 @@ pub(super) struct FrameReader<F> {
 #[derive(Debug)]
 enum Unreadable {
     Fail,
-    /// It takes them for zeros. `end` is the end of the last such block so far, or 0.
+    /// The reader takes unreadable bytes for zeros. `end` is the end of the last such block so far, or 0.
     Skip {
         end: u64,
     },

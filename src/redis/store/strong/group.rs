@@ -47,9 +47,9 @@ pub struct Peer {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// It was seen in another group.
+    /// The cluster was seen in another group.
     Detached,
-    /// It has heard of a later generation, and keeps its own keys.
+    /// The cluster has heard of a later generation, and keeps its own keys.
     Fenced,
     Open,
     Standby,

@@ -68,10 +68,10 @@ pub struct Replay {
 /// What becomes of the entries after a gap in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Gaps {
-    /// They are treated as a start of the node treats them.
+    /// The entries are treated as at a start of the node.
     #[default]
     AsAtStart,
-    /// They are left for a second reading. The position is the last of them, until the log reaches it.
+    /// The entries are left for a second reading. The position is the last of them, until the log reaches it.
     Postponed(Option<Position>),
     /// This is that second reading, which applies them.
     Skipped,
