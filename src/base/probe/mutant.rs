@@ -338,6 +338,32 @@ named! {
         IgnoresNeighbours => "ignores_neighbours",
         /// A cache evicts keys because other programs take the memory of a member.
         EvictsForNeighbours => "evicts_for_neighbours",
+        /// D1: a snapshot emits the stub of a cold record as if that were its value.
+        SnapshotEmitsStub => "snapshot_emits_stub",
+        /// D2: a record gets a new version when it is loaded from the scratch file.
+        SpillCountsAsChange => "spill_counts_as_change",
+        /// D3: a node that applies entries or loads a snapshot spills nothing meanwhile.
+        LoadsWithoutSpilling => "loads_without_spilling",
+        /// D4: undo does not restore a cold record.
+        UndoForgetsPage => "undo_forgets_page",
+        /// D5: a snapshot misses a cold record that is replaced or deleted before it gets there.
+        SnapshotForgetsPage => "snapshot_forgets_page",
+        /// D6: a command keeps all the pages that it has read, however many they are.
+        ReaderIsUnmetered => "reader_is_unmetered",
+        /// D7: the time that a turn has waited for the scratch file does not end it.
+        ReadsAreFree => "reads_are_free",
+        /// D8: a node that reads its scratch file for long sends no keepalives.
+        ReadingLooksBlocked => "reading_looks_blocked",
+        /// D9: a node accepts data that only its own `max-spill` has room for.
+        IgnoresSmallestSpill => "ignores_smallest_spill",
+        /// D9: a cache is evicted down to what a member without `max-spill` can hold.
+        EvictsForMissingSpill => "evicts_for_missing_spill",
+        /// D10: a member reads cold values to compute a digest.
+        DigestReadsPages => "digest_reads_pages",
+        /// D11: a page is used without comparing its checksum.
+        IgnoresPageChecksum => "ignores_page_checksum",
+        /// D12: values are dropped from memory although their page could not be written.
+        DropsUnwrittenPage => "drops_unwritten_page",
         /// P2: a large request is read although there is no memory for it.
         AdmitsEveryRequest => "admits_every_request",
         /// P3: keys keep changing however many old values the snapshots hold.
