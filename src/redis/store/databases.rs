@@ -64,10 +64,10 @@ impl<'a> Databases<'a> {
     /// Returns the header of a key in the database that a client has selected: `strong_db` if `db` is [`Db::STRONG`],
     /// and otherwise `db`.
     pub fn header(self, (db, strong_db): (Db, StrongDb), key: &[u8]) -> Option<KeyHeader<'a>> {
-        let is_strong = db == Db::STRONG;
-        let record =
-            if is_strong { self.strong.keys.get(strong_db, key) } else { self.store.get(db, key) };
-        record.map(KeyHeader::of)
+        match db {
+            Db::STRONG => self.strong.keys.header_of(strong_db, key),
+            _ => self.store.get(db, key).map(KeyHeader::of),
+        }
     }
 
     /// Like [`Keys::page`](crate::strong::Keys::page), in the database that a client has selected.

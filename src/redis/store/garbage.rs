@@ -1,6 +1,9 @@
 //! The memory of flushed records, which is set aside in constant time and freed incrementally.
 
-use std::hash::{Hash, Hasher};
+use std::{
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
 
 use slab::Slab;
 
@@ -8,6 +11,7 @@ use super::{
     arena::Arena,
     large::Large,
     sequence::{Pruned, Tree},
+    spill::Page,
     table::Table,
 };
 
@@ -24,6 +28,7 @@ pub struct Garbage {
     chunks: DeadSlabs<Vec<u8>>,
     large: DeadSlabs<Large>,
     trees: DeadSlabs<Tree>,
+    pages: DeadSlabs<Arc<Page>>,
     pub(super) pruned: Pruned,
 }
 
@@ -48,12 +53,17 @@ impl Garbage {
         self.trees.add(trees);
     }
 
+    pub(super) fn add_pages(&mut self, pages: Vec<Arc<Page>>) {
+        self.pages.add(pages.into_iter().enumerate().collect());
+    }
+
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.tables.is_empty()
             && self.chunks.0.is_empty()
             && self.large.0.is_empty()
             && self.trees.0.is_empty()
+            && self.pages.0.is_empty()
             && self.pruned.is_empty()
     }
 
@@ -61,7 +71,7 @@ impl Garbage {
     #[must_use]
     pub fn count(&self) -> usize {
         let slabs = self.chunks.count() + self.large.count() + self.trees.count();
-        self.tables.len() + slabs + self.pruned.count()
+        self.tables.len() + slabs + self.pages.count() + self.pruned.count()
     }
 
     pub fn free_some(&mut self) {
@@ -71,6 +81,7 @@ impl Garbage {
         }
         self.chunks.free_some(drop);
         self.large.free_some(drop);
+        self.pages.free_some(drop);
         self.trees.free_some(|tree| self.pruned.add(tree));
         self.pruned.free_some();
     }

@@ -11,6 +11,7 @@ mod leaderless;
 mod occupancy;
 mod scan;
 pub mod sequence;
+pub mod spill;
 pub mod strong;
 mod table;
 

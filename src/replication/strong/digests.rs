@@ -2,12 +2,16 @@
 //!
 //! The leader periodically ends an entry with the digest of some slots. A member that applies the entry has the same
 //! state at that point, so it must compute the same digest. A difference is reported, and never silently repaired.
+//!
+//! No digest reads the scratch file (D10). A leader with cold values logs digests of the keys' headers, and a member
+//! with cold values checks only those.
 
 use base::{
+    probe::{Mutant, planted},
     record::fields::{Body, Fields},
     time::{Instant, Millis},
 };
-use data::store::strong::{StrongDb, Tables};
+use data::store::strong::{Coverage, StrongDb, Tables};
 use raft::Position;
 
 /// Minimum time between two digests. A digest that has covered a multiple of `SIZE` is followed by the same multiple of
@@ -21,6 +25,7 @@ const SLOT_SIZE_MAX: usize = 32 * 1024 * 1024;
 /// The digest of the slots `first..end` of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Digest {
+    pub(crate) coverage: Coverage,
     db: StrongDb,
     first: u32,
     end: u32,
@@ -42,9 +47,15 @@ impl Digest {
         out.u8(self.db.number()).u32(self.first).u32(self.end).rest(&self.sum.to_le_bytes());
     }
 
-    pub(crate) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+    pub(crate) fn decode(coverage: Coverage, fields: &mut Fields<'_>) -> Option<Self> {
         let (db, first, end) = (StrongDb::new(fields.u8()?)?, fields.u32()?, fields.u32()?);
-        Some(Self { db, first, end, sum: u128::from_le_bytes(fields.rest()?.try_into().ok()?) })
+        Some(Self {
+            coverage,
+            db,
+            first,
+            end,
+            sum: u128::from_le_bytes(fields.rest()?.try_into().ok()?),
+        })
     }
 }
 
@@ -56,9 +67,11 @@ impl Digests {
         }
         let (db, first) = self.next;
         let end = if tables.keys.counts(db).keys == 0 { tables.keys.slots() } else { first };
-        let (mut digest, mut size, mut next) = (Digest { db, first, end, sum: 0 }, 0, end);
+        let coverage = coverage_of(tables);
+        let (mut digest, mut size, mut next) =
+            (Digest { coverage, db, first, end, sum: 0 }, 0, end);
         while size < SIZE && next < tables.keys.slots() {
-            let (sum, more) = tables.keys.digest_of(db, next, SLOT_SIZE_MAX);
+            let (sum, more) = tables.keys.digest_of((db, next), coverage, SLOT_SIZE_MAX);
             (next, size) = (next + 1, size + more);
             let Some(sum) = sum else { break };
             (digest.sum, digest.end) = (digest.sum.wrapping_add(sum), next);
@@ -73,11 +86,14 @@ impl Digests {
     pub(crate) fn check(
         &mut self,
         at: Position,
-        Digest { db, first, end, sum }: Digest,
+        Digest { coverage, db, first, end, sum }: Digest,
         tables: &Tables,
     ) {
+        if coverage == Coverage::Values && coverage_of(tables) == Coverage::Headers {
+            return;
+        }
         let add = |own: u128, slot| {
-            Some(own.wrapping_add(tables.keys.digest_of(db, slot, SLOT_SIZE_MAX).0?))
+            Some(own.wrapping_add(tables.keys.digest_of((db, slot), coverage, SLOT_SIZE_MAX).0?))
         };
         let filled = if tables.keys.counts(db).keys == 0 { 0 } else { tables.keys.slots() };
         self.checked += 1;
@@ -92,10 +108,19 @@ impl Digests {
     }
 }
 
+/// Returns the most that a digest of these tables can cover.
+fn coverage_of(tables: &Tables) -> Coverage {
+    let is_hot = tables.cold_memory() == 0 || planted(Mutant::DigestReadsPages);
+    if is_hot { Coverage::Values } else { Coverage::Headers }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use base::record::{Db, Record, Version};
+    use data::store::spill::{MemoryScratch, SpillFile, SpillSizes};
 
     /// Returns tables whose keys are all in one slot, like those of a queue with a hash tag.
     fn tables(keys: usize, value: &[u8]) -> Tables {
@@ -122,6 +147,33 @@ mod tests {
             digests.poll(Instant::ZERO, &tables(10, &vec![0; value_size])).unwrap();
             assert_eq!(digests.due, Instant::ZERO + Millis(pauses * PAUSE.0));
         }
+    }
+
+    /// Returns (digests checked, digests that differed, pages read).
+    fn compare(leader: (&[u8], bool), member: (&[u8], bool)) -> (u64, u64, u64) {
+        let file = SpillFile::new(Arc::new(MemoryScratch::default()), SpillSizes::DEFAULT);
+        let [leader, member] = [leader, member].map(|(value, is_cold)| {
+            let mut tables = tables(10, value);
+            tables.spill_to(Arc::clone(&file));
+            tables.set_hot_max(if is_cold { 0 } else { u64::MAX });
+            while tables.balance() {}
+            tables
+        });
+        let mut digests = Digests::default();
+        let digest = digests.poll(Instant::ZERO, &leader).unwrap();
+        digests.check(Position::default(), digest, &member);
+        (digests.checked, digests.differed, file.stats().reads)
+    }
+
+    #[test]
+    fn no_digest_reads_a_cold_value() {
+        let (value, longer) = (&[1; 100][..], &[1; 101][..]);
+        assert_eq!(compare((value, true), (value, true)), (1, 0, 0));
+        assert_eq!(compare((value, true), (value, false)), (1, 0, 0));
+        assert_eq!(compare((value, true), (longer, false)), (1, 1, 0));
+        assert_eq!(compare((value, false), (value, true)), (0, 0, 0));
+        base::probe::plant(Some(Mutant::DigestReadsPages));
+        assert_eq!(compare((value, true), (value, true)), (1, 0, 2));
     }
 
     #[test]

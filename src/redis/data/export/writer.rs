@@ -70,7 +70,9 @@ impl RdbWriter {
                 }
                 library.code.len()
             } else if let Some((key, cursor)) = &mut self.large {
-                encoder.key(key.get(), cursor, budget, out)
+                let cost = encoder.key(key.get(), cursor, budget, out);
+                key.release_pages();
+                cost
             } else if let Some(id) = self.snapshot {
                 let cost = tables.read_small_keys(id, budget, |key| {
                     encoder.key(key, &mut { KeyCursor::START }, usize::MAX, out)

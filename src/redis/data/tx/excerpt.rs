@@ -11,8 +11,9 @@ use std::{
 };
 
 use crate::store::{
-    sequence::{Elements, Sequence},
-    strong::{Collection, SharedValue, Tables},
+    sequence::{Elements, Sequence, Tree},
+    spill::Reader,
+    strong::{Collection, CollectionHeader, SharedValue, Tables},
 };
 use base::{
     buffer::OutBuf,
@@ -27,7 +28,8 @@ pub(crate) type Ranks = (Range<usize>, bool);
 
 #[derive(Clone, Debug)]
 pub struct Excerpt {
-    tree: SharedValue,
+    head: CollectionHeader,
+    tree: Tree,
     /// The ranks of the elements that are not written yet.
     left: Ranks,
     show: Show,
@@ -46,7 +48,7 @@ pub(crate) struct Slice<'a, 'r, 'out> {
 
 impl Hash for Excerpt {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (collection_of(&self.tree).head, self.kept(), &self.left).hash(state);
+        (self.head, self.tree.size(), &self.left).hash(state);
     }
 }
 
@@ -71,7 +73,7 @@ impl Excerpt {
         show: Show,
         reply: &mut ReplyWriter<'_>,
     ) -> Option<Self> {
-        let (Sequence::Tree(tree), 2..) = (held.elements, some.len()) else {
+        let (Sequence::Tree(tree, _), 2..) = (held.elements, some.len()) else {
             write(held, &mut (some, is_reverse), show, (reply, usize::MAX));
             return None;
         };
@@ -81,20 +83,20 @@ impl Excerpt {
         };
         reply
             .end_list(|reply| write(held, &mut (last..last + 1, false), show, (reply, usize::MAX)));
-        let (tree, style) = (SharedValue::Tree(held.head, tree.clone()), reply.style());
-        Some(Self { tree, left: (left, is_reverse), show, style })
+        let (head, tree, style) = (held.head, tree.clone(), reply.style());
+        Some(Self { head, tree, left: (left, is_reverse), show, style })
     }
 
     /// Returns the number of bytes that the excerpt keeps allocated if its collection is deleted.
     #[must_use]
-    pub fn kept(&self) -> usize {
-        collection_of(&self.tree).elements.size()
+    pub const fn kept(&self) -> usize {
+        self.tree.size() - self.tree.spared_size()
     }
 
     /// Estimates the bytes that are not written yet, as their elements' share of the collection.
     #[must_use]
     pub fn expected_size(&self) -> usize {
-        self.kept() / collection_of(&self.tree).elements.len().max(1) * self.left.0.len()
+        self.tree.size() / self.tree.len().max(1) * self.left.0.len()
     }
 
     #[must_use]
@@ -104,19 +106,16 @@ impl Excerpt {
 
     /// Appends elements until about `size` bytes are written, or none is left.
     pub fn write(&mut self, size: usize, out: &mut OutBuf) {
-        let held = collection_of(&self.tree);
+        let reader = &Reader::default();
+        let held = Collection { head: self.head, elements: Sequence::Tree(&self.tree, reader) };
         let end = out.len().saturating_add(size);
         write(held, &mut self.left, self.show, (&mut ReplyWriter::new(out, self.style), end));
     }
 
     /// Passes the tree to the tables, which incrementally free the nodes that nobody else holds.
     pub fn discard(self, tables: &mut Tables) {
-        tables.old_values.discard(self.tree);
+        tables.old_values.discard(SharedValue::Tree(self.head, self.tree));
     }
-}
-
-const fn collection_of(tree: &SharedValue) -> Collection<'_> {
-    tree.collection().expect("an excerpt is of a tree")
 }
 
 /// Writes elements until the reply has size `end`, and removes their ranks from `left`.

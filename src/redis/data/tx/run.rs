@@ -97,6 +97,9 @@ impl Requests {
                 let requests = all.map(|(at, key)| (self.called(at), self.args(at), *key));
                 prefetch::members(tx.peek_tables(), tx.db, requests);
             }
+            if keys.len() > 1 && tx.peek_tables().cold_memory() > 0 {
+                self.hint_reads(at, keys, tx);
+            }
             for key in keys.iter() {
                 tx.request.hint = Some(*key);
                 tx.options.show_command(Some(self.called(at).number));
@@ -124,6 +127,13 @@ impl Requests {
         tx.options.show_command(None);
         replies.lookups = tx.outcome.lookups;
         stop
+    }
+
+    /// Starts to read the cold values of the reads from `at` on, whose likely keys are `keys`.
+    #[cold]
+    fn hint_reads(&self, at: usize, keys: &Prefetched<'_>, tx: &Tx<'_>) {
+        let reads = (at..).zip(keys).filter(|(at, _)| !self.called(*at).may_write);
+        tx.peek_tables().keys.hint(reads.map(|(_, key)| (tx.db, *key)));
     }
 
     /// Guesses the key of request `at`, for prefetching. A wrong guess only costs time.

@@ -11,10 +11,7 @@
 
 use std::ops::Range;
 
-use super::{
-    tree::{Pruned, Tree},
-    view::Sequence,
-};
+use super::tree::{Pruned, Tree};
 
 const PUSH: u8 = 0;
 const INSERT: u8 = 1;
@@ -214,6 +211,9 @@ impl Step<'_> {
     /// Applies the step. Its ranks must be within the tree.
     #[inline]
     pub fn apply(self, tree: &mut Tree, pruned: &mut Pruned) {
+        if tree.cold_size() > 0 {
+            tree.load_for(&self);
+        }
         match self {
             Self::Insert(at, element) => tree.insert(at, element),
             Self::Push(element) => tree.insert(tree.len(), element),
@@ -226,7 +226,7 @@ impl Step<'_> {
     /// nothing, if they would have to hold many elements or a large one.
     #[inline]
     #[must_use]
-    pub fn invert(&self, before: Sequence<'_>, out: &mut Vec<u8>) -> bool {
+    pub fn invert(&self, before: &Tree, out: &mut Vec<u8>) -> bool {
         let (kind, at, count) = match self {
             Self::Insert(at, _) => (REMOVE, *at, 1),
             Self::Push(_) => (REMOVE, before.len(), 1),
@@ -239,15 +239,15 @@ impl Step<'_> {
             return true;
         }
         let start = out.len();
-        for old in before.range(at..at + count) {
+        before.walk(at..at + count, false, None, |_, old| {
             if old.len() > INVERTED_SIZE_MAX {
                 out.truncate(start);
                 return false;
             }
             write_start(kind, at, out);
             write_element(&[old], out);
-        }
-        true
+            true
+        })
     }
 }
 

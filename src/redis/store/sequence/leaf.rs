@@ -46,6 +46,11 @@ impl Leaf {
         Self { room: repeat_n(0, room).collect(), start: 0, size: 0 }
     }
 
+    /// Returns a leaf that consists of a pack, without spare capacity.
+    pub(super) fn of_pack(pack: Arc<[u8]>) -> Self {
+        Self { size: pack.len() as u32, start: 0, room: pack }
+    }
+
     /// Returns a leaf with the given range of elements from each pack, and spare capacity for `more` bytes.
     pub(super) fn joined(parts: &[(Pack<'_>, Range<usize>)], more: usize) -> Self {
         let size = |(pack, some): &(Pack<'_>, Range<usize>)| {

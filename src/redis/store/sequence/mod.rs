@@ -9,6 +9,7 @@
 //! | `pack` | a few elements in contiguous bytes: a small collection in its key's record, or a leaf of a tree |
 //! | `leaf` | a pack with spare capacity, which is copied on write |
 //! | `tree` | any number of elements, in leaves |
+//! | `cold` | spilling the leaves of a tree, and reading them back |
 //! | `search` | finding a position among sorted elements |
 //! | `prefetch` | loading the paths to several places into the CPU cache at once |
 //! | `unshare` | copying what a snapshot still shares, so that its memory can return to the system |
@@ -16,6 +17,7 @@
 //! | `diff` | the net effect of an edit |
 //! | `view` | reading a pack or a tree |
 
+mod cold;
 mod diff;
 mod edit;
 mod leaf;
@@ -26,6 +28,7 @@ mod tree;
 mod unshare;
 mod view;
 
+pub(super) use cold::Spilling;
 pub use diff::{Diff, Piece};
 pub use edit::{Edit, Effect, Step, Steps, split_varint, write_varint};
 pub(super) use edit::{INVERTED_MAX, write_push_head};

@@ -65,6 +65,19 @@ impl<'a> Pack<'a> {
         &self.data[start..end]
     }
 
+    /// Does the part of [`Sequence::walk`](super::Sequence::walk) that lies in this pack, whose first element has the
+    /// rank `first`.
+    #[inline(always)]
+    pub(super) fn walk(
+        self,
+        (first, mut some): (usize, Range<usize>),
+        is_reverse: bool,
+        visit: &mut impl FnMut(usize, &[u8]) -> bool,
+    ) -> bool {
+        let visit = |rank| visit(rank, self.get(rank - first));
+        if is_reverse { some.rev().all(visit) } else { some.all(visit) }
+    }
+
     /// Returns how many elements are less than `probe`. The elements must be sorted.
     pub(super) fn rank_of(self, probe: Probe<'_>) -> usize {
         bisect(0..self.len(), |at| self.is_less(at, probe))

@@ -50,7 +50,7 @@ impl<'a> Prefetch<'a> {
     /// Whether prefetching gains anything for this tree.
     #[inline]
     pub const fn suits(tree: &Tree) -> bool {
-        tree.size() >= TREE_SIZE_MIN
+        tree.size() >= TREE_SIZE_MIN && tree.cold_size() == 0
     }
 
     /// Adds the place at which a search for `probe` ends. `moves` says whether an element is likely to be inserted or
@@ -145,6 +145,7 @@ impl Descent<'_> {
                 let some = [at, at.saturating_sub(1), at + 1, at + 2, 0, last];
                 some.into_iter().for_each(|at| prefetch_index(&children[..], at));
             }
+            Node::Cold(_) => {}
             Node::Leaf(leaf) => leaf.prefetch_ends(),
         }
     }

@@ -1,6 +1,7 @@
 //! Tests sequences against a `Vec` as the model.
 
 use super::*;
+use crate::spill::Reader;
 use base::rng::Rng;
 
 /// Returns a random element. Most are short, some need a leaf of their own, and a few exceed 16-bit offsets.
@@ -45,8 +46,8 @@ fn drawn(rng: &mut Rng, model: &mut Vec<Vec<u8>>, (usual, most): (u64, usize)) -
 
 fn assert_same(tree: &Tree, model: &[Vec<u8>]) {
     tree.check();
-    assert!(Sequence::Tree(tree).iter().eq(model));
-    assert!(Sequence::Tree(tree).iter().rev().eq(model.iter().rev()));
+    assert!(Sequence::Tree(tree, &Reader::default()).iter().eq(model));
+    assert!(Sequence::Tree(tree, &Reader::default()).iter().rev().eq(model.iter().rev()));
     assert_eq!(tree.size(), model.iter().map(|element| element.len() + 2).sum::<usize>());
     assert!(tree.as_pack().is_none_or(Pack::is_valid));
 }
@@ -70,8 +71,7 @@ fn edits_and_their_inverses_do_what_a_vector_does_and_leave_copies_alone() {
                             .is_some_and(|effect| effect.len == model.len())
                 );
                 for step in edit.steps().iter() {
-                    if last_inverted.is_none() && !step.invert(Sequence::Tree(&tree), &mut inverse)
-                    {
+                    if last_inverted.is_none() && !step.invert(&tree, &mut inverse) {
                         last_inverted = Some(tree.clone());
                     }
                     step.apply(&mut tree, &mut pruned);
@@ -97,7 +97,7 @@ fn elements_in_order_are_found_also_if_they_begin_alike() {
         let rank = model.partition_point(|element| *element < probe);
         let found =
             model.get(rank).map(|element| &element[..]).filter(|next| next.starts_with(&probe));
-        assert_eq!(Sequence::Tree(&tree).find(&probe), (rank, found));
+        assert_eq!(Sequence::Tree(&tree, &Reader::default()).find(&probe), (rank, found));
         Step::Insert(rank, &probe).apply(&mut tree, &mut Pruned::default());
         model.insert(rank, probe);
     }
@@ -114,7 +114,7 @@ fn a_wrong_guess_changes_no_rank() {
             let mut probe = spread(rng.bits()).to_be_bytes().to_vec();
             probe.resize(1 + rng.below(100) as usize, 7);
             let rank = model.partition_point(|element| *element < probe);
-            assert_eq!(Sequence::Tree(&tree).rank_of(&probe), rank);
+            assert_eq!(Sequence::Tree(&tree, &Reader::default()).rank_of(&probe), rank);
             Step::Insert(rank, &probe).apply(&mut tree, &mut Pruned::default());
             model.insert(rank, probe);
         }

@@ -3,14 +3,19 @@
 //! A clone shares all nodes, and a shared node is copied before it is changed. So a snapshot or an undo step can keep a
 //! collection of any size for the cost of a few nodes. No change touches more than the nodes on one or two paths from
 //! the root. Whole subtrees that are removed are passed to the caller, who frees them incrementally.
+//!
+//! A leaf may be in the scratch file (`cold`). The methods that change a tree need the leaves in which they insert or
+//! remove to be in memory, and merge no others.
 
 use std::{ops::Range, sync::Arc};
 
 use super::{
+    cold::ColdLeaf,
     leaf::{LEAF_SIZE, Leaf},
     pack::{ELEMENT_COST, Pack},
     search::{Guess, Probe, prefix},
 };
+use crate::spill::Reader;
 
 const CHILDREN_MAX: usize = 32;
 /// A node is merged with a neighbour once it holds less than its capacity divided by this number.
@@ -26,15 +31,25 @@ const FREED_MIN: usize = 512;
 pub struct Tree {
     pub(super) root: Node,
     len: usize,
+    /// The bytes of cold leaves that the running edit has loaded.
+    pub(super) loaded: usize,
 }
 
 /// All leaves have the same depth. Only the root can be empty.
 #[derive(Clone, Debug)]
 pub(super) enum Node {
-    /// The children, and the total size in bytes of all leaves below them. Storing the size lets a subtree be removed
-    /// without visiting it.
-    Branch(Arc<Vec<Child>>, usize),
+    /// The children, and the total size of all leaves below them. Storing that lets a subtree be removed without
+    /// visiting it.
+    Branch(Arc<Vec<Child>>, Size),
+    Cold(ColdLeaf),
     Leaf(Leaf),
+}
+
+/// The bytes of some leaves, and of the cold ones among them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Size {
+    pub(super) all: usize,
+    pub(super) cold: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -56,6 +71,22 @@ impl Default for Node {
     }
 }
 
+impl Size {
+    fn of<'n>(nodes: impl Iterator<Item = &'n Node>) -> Self {
+        nodes.map(Node::size).fold(Self::default(), Self::plus)
+    }
+
+    #[inline(always)]
+    const fn plus(self, other: Self) -> Self {
+        Self { all: self.all + other.all, cold: self.cold + other.cold }
+    }
+
+    #[inline(always)]
+    const fn minus(self, other: Self) -> Self {
+        Self { all: self.all - other.all, cold: self.cold - other.cold }
+    }
+}
+
 /// Methods that read the tree.
 impl Tree {
     #[inline]
@@ -72,7 +103,7 @@ impl Tree {
     /// Returns the size that the elements would have in one pack, in bytes.
     #[must_use]
     pub const fn size(&self) -> usize {
-        self.root.size()
+        self.root.size().all
     }
 
     /// Returns the elements as a pack, if the tree is a single leaf.
@@ -83,60 +114,77 @@ impl Tree {
 
     /// Returns the leaf for [`Sequence::at_offset`](super::Sequence::at_offset), with the rank and the offset of its
     /// first element.
-    pub(super) fn leaf_at_offset(&self, offset: usize) -> Option<(Pack<'_>, usize, usize)> {
+    pub(super) fn leaf_at_offset<'a>(
+        &'a self,
+        offset: usize,
+        reader: &'a Reader,
+    ) -> Option<(Pack<'a>, usize, usize)> {
         let (mut node, mut first, mut before) = (&self.root, 0, 0);
-        loop {
-            let children = match node {
-                Node::Branch(children, _) => children,
-                Node::Leaf(leaf) => return Some((leaf.pack(), first, before)),
-            };
+        while let Node::Branch(children, _) = node {
             let at = (0..children.len()).find(|at| {
                 let bytes =
-                    children[*at].node.size() - 2 * (children[*at].end - start(children, *at));
+                    children[*at].node.size().all - 2 * (children[*at].end - start(children, *at));
                 let is_inside = offset < before + bytes;
                 before += if is_inside { 0 } else { bytes };
                 is_inside
             })?;
             (node, first) = (&children[at].node, first + start(children, at));
         }
+        Some((self.pack_of(node, first, reader), first, before))
     }
 
     /// Returns the leaf that contains `rank`, and the rank of the leaf's first element.
     #[inline]
-    pub(super) fn leaf(&self, rank: usize) -> (Pack<'_>, usize) {
-        let (leaf, first) = self.find_leaf(rank);
-        (leaf.pack(), first)
+    pub(super) fn leaf<'a>(&'a self, rank: usize, reader: &'a Reader) -> (Pack<'a>, usize) {
+        let (node, first) = self.find_leaf(rank);
+        (self.pack_of(node, first, reader), first)
+    }
+
+    /// Returns the elements of the leaf `node`, whose first element has the rank `first`.
+    #[inline(always)]
+    fn pack_of<'a>(&self, node: &'a Node, first: usize, reader: &'a Reader) -> Pack<'a> {
+        match node {
+            Node::Leaf(leaf) => leaf.pack(),
+            Node::Branch(..) | Node::Cold(_) => self.borrow_leaf(node, first, reader),
+        }
     }
 
     /// Returns an element without copying it: the memory of its leaf, and its byte range there. Later changes don't
     /// affect that memory.
     pub(crate) fn share(&self, rank: usize) -> (Arc<[u8]>, Range<usize>) {
-        let (leaf, first) = self.find_leaf(rank);
-        leaf.share(rank - first)
+        match self.find_leaf(rank) {
+            (Node::Leaf(leaf), first) => leaf.share(rank - first),
+            (node, first) => self.read_leaf(node, first, &Reader::default()).share(rank - first),
+        }
     }
 
+    /// Like [`Tree::leaf`], but returns the node, which may be cold.
     #[inline(always)]
-    fn find_leaf(&self, rank: usize) -> (&Leaf, usize) {
+    pub(super) fn find_leaf(&self, rank: usize) -> (&Node, usize) {
         let (mut node, mut first) = (&self.root, 0);
-        loop {
-            match node {
-                Node::Leaf(leaf) => return (leaf, first),
-                Node::Branch(children, _) => {
-                    let at = child_with(children, rank - first);
-                    (node, first) = (&children[at].node, first + start(children, at));
-                }
-            }
+        while let Node::Branch(children, _) = node {
+            let at = child_with(children, rank - first);
+            (node, first) = (&children[at].node, first + start(children, at));
         }
+        (node, first)
     }
 
     /// Finds the last leaf whose first element is less than `probe`, or else the first leaf. Returns ((the leaf, the
     /// rank of its first element), the number of its elements that are less than `probe`).
-    pub(super) fn seek(&self, probe: Probe<'_>) -> ((Pack<'_>, usize), usize) {
+    pub(super) fn seek<'a>(
+        &'a self,
+        probe: Probe<'_>,
+        reader: &'a Reader,
+    ) -> ((Pack<'a>, usize), usize) {
         let (mut node, mut ranks, mut prefixes) = (&self.root, 0..self.len(), 0..u64::MAX);
         loop {
             let guess = probe.guess(&prefixes);
             let children = match node {
                 Node::Branch(children, _) => &children[..],
+                Node::Cold(_) => {
+                    let pack = self.borrow_leaf(node, ranks.start, reader);
+                    return ((pack, ranks.start), pack.rank_of(probe));
+                }
                 Node::Leaf(leaf) => {
                     let own = leaf.rank_of(probe, (guess, ranks.len()));
                     return ((leaf.pack(), ranks.start), own);
@@ -146,7 +194,7 @@ impl Tree {
                 children,
                 (guess, &mut prefixes),
                 #[inline(always)]
-                |child| probe.is_above(child.prefix, || child.node.first()),
+                |child| probe.is_above(child.prefix, || child.node.first(reader)),
             );
             node = &children[at].node;
             ranks = ranks.start + start(children, at)..ranks.start + children[at].end;
@@ -162,6 +210,7 @@ impl Tree {
                     children.capacity() * size_of::<Child>()
                         + children.iter().map(|child| of(&child.node)).sum::<usize>()
                 }
+                Node::Cold(_) => 0,
                 Node::Leaf(leaf) => leaf.memory(),
             }
         }
@@ -180,7 +229,7 @@ impl Tree {
 impl Tree {
     /// Replaces all elements with those of a pack, reusing the memory of a root leaf.
     pub fn load(&mut self, pack: &[u8]) {
-        if matches!(self.root, Node::Branch(..)) {
+        if !matches!(self.root, Node::Leaf(_)) {
             self.root = Node::default();
         }
         if let Node::Leaf(leaf) = &mut self.root {
@@ -203,6 +252,9 @@ impl Tree {
     pub(super) fn replace(&mut self, at: usize, element: &[u8], pruned: &mut Pruned) {
         if !self.root.overwrite(at, element) {
             self.remove(at..at + 1, pruned);
+            if self.cold_size() > 0 {
+                self.load_leaf(at.saturating_sub(1));
+            }
             self.insert(at, element);
         }
     }
@@ -221,39 +273,43 @@ impl Tree {
 impl Node {
     fn branch(mut children: Vec<Child>) -> Self {
         recount(&mut children);
-        let size = children.iter().map(|child| child.node.size()).sum();
+        let size = Size::of(children.iter().map(|child| &child.node));
         Self::Branch(Arc::new(children), size)
     }
 
     #[inline(always)]
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         match self {
             Self::Branch(children, _) => children.last().map_or(0, |last| last.end),
+            Self::Cold(leaf) => leaf.len as usize,
             Self::Leaf(leaf) => leaf.pack().len(),
         }
     }
 
-    fn first(&self) -> &[u8] {
+    fn first<'a>(&'a self, reader: &'a Reader) -> &'a [u8] {
         match self {
-            Self::Branch(children, _) => children[0].node.first(),
+            Self::Branch(children, _) => children[0].node.first(reader),
+            Self::Cold(leaf) => Pack::of(reader.borrow(&leaf.page)).get(0),
             Self::Leaf(leaf) => leaf.pack().get(0),
         }
     }
 
     #[inline]
-    fn prefix(&self) -> u64 {
+    pub(super) fn prefix(&self) -> u64 {
         match self {
             Self::Branch(children, _) => children[0].prefix,
+            Self::Cold(leaf) => leaf.prefix,
             Self::Leaf(leaf) => prefix(leaf.pack().get(0)),
         }
     }
 
-    /// Returns the total size of the node's leaves in bytes.
-    #[inline]
-    const fn size(&self) -> usize {
+    /// Returns the total size of the node's leaves.
+    #[inline(always)]
+    pub(super) const fn size(&self) -> Size {
         match self {
             Self::Branch(_, size) => *size,
-            Self::Leaf(leaf) => leaf.size(),
+            Self::Cold(leaf) => Size { all: leaf.size as usize, cold: leaf.size as usize },
+            Self::Leaf(leaf) => Size { all: leaf.size(), cold: 0 },
         }
     }
 
@@ -262,6 +318,7 @@ impl Node {
     fn fill(&self) -> usize {
         match self {
             Self::Branch(children, _) => children.len() * (LEAF_SIZE / CHILDREN_MAX),
+            Self::Cold(_) => LEAF_SIZE,
             Self::Leaf(leaf) => leaf.size(),
         }
     }
@@ -277,9 +334,9 @@ impl Node {
         assert!(children.len() <= CHILDREN_MAX && depths.iter().all(|depth| *depth == depths[0]));
         for (at, child) in children.iter().enumerate() {
             assert_eq!(child.end, start(children, at) + child.node.len());
-            assert_eq!(child.prefix, prefix(child.node.first()));
+            assert_eq!(child.prefix, child.node.prefix());
         }
-        assert_eq!(self.size(), children.iter().map(|child| child.node.size()).sum::<usize>());
+        assert_eq!(self.size(), Size::of(children.iter().map(|child| &child.node)));
         depths[0] + 1
     }
 
@@ -287,6 +344,7 @@ impl Node {
     fn insert(&mut self, at: usize, element: &[u8], is_at_an_end: bool) -> Vec<Self> {
         let (children, size) = match self {
             Self::Branch(children, size) => (Arc::make_mut(children), size),
+            Self::Cold(_) => not_loaded(),
             Self::Leaf(leaf) => {
                 if leaf.insert(at, element, is_at_an_end) {
                     return Vec::new();
@@ -294,7 +352,7 @@ impl Node {
                 return leaf.split(at, element, is_at_an_end).into_iter().map(Self::Leaf).collect();
             }
         };
-        *size += element.len() + ELEMENT_COST;
+        size.all += element.len() + ELEMENT_COST;
         let child_index = child_with(children, at.saturating_sub(1));
         let (own, child) = (at - start(children, child_index), &mut children[child_index]);
         let more = child.node.insert(own, element, is_at_an_end);
@@ -306,7 +364,7 @@ impl Node {
             return more;
         }
         let rest = adopt(children, child_index, more, is_at_an_end.then_some(at == 0));
-        *size -= rest.iter().map(Self::size).sum::<usize>();
+        *size = size.minus(Size::of(rest.iter()));
         rest
     }
 
@@ -324,17 +382,19 @@ impl Node {
                 }
                 fits
             }
+            Self::Cold(_) => not_loaded(),
             Self::Leaf(leaf) => leaf.overwrite(at, element),
         }
     }
 
-    /// Removes a range of elements. Returns the number of bytes by which the node's leaves have shrunk.
-    fn remove(&mut self, mut some: Range<usize>, pruned: &mut Pruned) -> usize {
+    /// Removes a range of elements. Returns the size by which the node's leaves have shrunk.
+    fn remove(&mut self, mut some: Range<usize>, pruned: &mut Pruned) -> Size {
         let (children, whole) = match self {
             Self::Branch(children, size) => (Arc::make_mut(children), size),
-            Self::Leaf(leaf) => return leaf.remove(some),
+            Self::Cold(_) => not_loaded(),
+            Self::Leaf(leaf) => return Size { all: leaf.remove(some), cold: 0 },
         };
-        let mut size = 0;
+        let mut size = Size::default();
         while !some.is_empty() {
             let child_index = child_with(children, some.start);
             let (begins, child) = (start(children, child_index), &mut children[child_index]);
@@ -343,11 +403,11 @@ impl Node {
             some.end -= count;
             children[child_index..].iter_mut().for_each(|child| child.end -= count);
             if count == len {
-                size += pruned.take(children, child_index);
+                size = size.plus(pruned.take(children, child_index));
                 continue;
             }
             let child = &mut children[child_index];
-            size += child.node.remove(own..own + count, pruned);
+            size = size.plus(child.node.remove(own..own + count, pruned));
             if own == 0 {
                 child.prefix = child.node.prefix();
             }
@@ -355,9 +415,14 @@ impl Node {
                 merge_if_possible(children, child_index);
             }
         }
-        *whole -= size;
+        *whole = whole.minus(size);
         size
     }
+}
+
+#[cold]
+fn not_loaded() -> ! {
+    unreachable!("a step loads the leaves that it changes")
 }
 
 /// Inserts `more`, the nodes that were split off child `at`, after that child. If the branch must be split too, returns
@@ -473,7 +538,7 @@ fn merge(children: &mut Vec<Child>, left: usize) {
             *own = Leaf::joined(&[own.pack(), more.pack()].map(|pack| (pack, 0..pack.len())), 0);
         }
         (Node::Branch(own, size), Node::Branch(more, more_size)) => {
-            *size += more_size;
+            *size = size.plus(*more_size);
             let own = Arc::make_mut(own);
             own.extend(more.iter().cloned());
             recount(own);
@@ -496,9 +561,9 @@ impl Pruned {
         }
     }
 
-    /// Removes a child from its branch, and returns the size of its leaves in bytes.
+    /// Removes a child from its branch, and returns the size of its leaves.
     #[cold]
-    fn take(&mut self, children: &mut Vec<Child>, at: usize) -> usize {
+    fn take(&mut self, children: &mut Vec<Child>, at: usize) -> Size {
         let node = children.remove(at).node;
         let size = node.size();
         self.0.extend(matches!(node, Node::Branch(..)).then_some(node));

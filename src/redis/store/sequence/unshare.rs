@@ -23,7 +23,7 @@ impl Tree {
             && let Some(children) = Arc::get_mut(children)
         {
             let at = child_with(children, rank - ranks.start);
-            if matches!(children[at].node, Node::Leaf(_)) {
+            if !matches!(children[at].node, Node::Branch(..)) {
                 return (ranks.end, LEAF_SIZE * (1 + unshare_leaves(children)));
             }
             ranks = ranks.start + start(children, at)..ranks.start + children[at].end;
@@ -37,7 +37,8 @@ impl Tree {
 fn unshare_leaves(children: &mut [Child]) -> usize {
     let is_shared = |child: &&Child| matches!(&child.node, Node::Leaf(leaf) if leaf.is_shared());
     let shared = children.iter().filter(is_shared).count();
-    if (children.len() - shared) * COPIED_ONE_IN < children.len() {
+    let hot = children.iter().filter(|child| matches!(child.node, Node::Leaf(_))).count();
+    if (hot - shared) * COPIED_ONE_IN < hot {
         return 0;
     }
     for child in children {
@@ -51,7 +52,10 @@ fn unshare_leaves(children: &mut [Child]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sequence::{Pruned, Sequence};
+    use crate::{
+        sequence::{Pruned, Sequence},
+        spill::Reader,
+    };
 
     const LEN: usize = 20_000;
 
@@ -65,7 +69,8 @@ mod tests {
             tree.replace(rank, &[rank as u8; 100], &mut Pruned::default());
         }
         let count = |tree: &Tree| {
-            let [old, new] = [&snapshot, tree].map(|tree| Sequence::Tree(tree).range(0..LEN));
+            let reader = &Reader::default();
+            let [old, new] = [&snapshot, tree].map(|tree| Sequence::Tree(tree, reader).iter());
             let pairs = old.zip(new).inspect(|(old, new)| assert_eq!(old, new));
             pairs.filter(|(old, new)| old.as_ptr() == new.as_ptr()).count()
         };

@@ -3,11 +3,13 @@
 use std::ops::Range;
 
 use super::{pack::Pack, search::Probe, tree::Tree};
+use crate::spill::Reader;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Sequence<'a> {
     Packed(Pack<'a>),
-    Tree(&'a Tree),
+    /// The reader keeps the cold leaves from which elements are borrowed.
+    Tree(&'a Tree, &'a Reader),
 }
 
 /// A double-ended iterator over a range of elements.
@@ -31,7 +33,7 @@ impl<'a> Sequence<'a> {
     pub const fn len(self) -> usize {
         match self {
             Self::Packed(pack) => pack.len(),
-            Self::Tree(tree) => tree.len(),
+            Self::Tree(tree, _) => tree.len(),
         }
     }
 
@@ -45,7 +47,7 @@ impl<'a> Sequence<'a> {
     pub const fn size(self) -> usize {
         match self {
             Self::Packed(pack) => pack.size(),
-            Self::Tree(tree) => tree.size(),
+            Self::Tree(tree, _) => tree.size(),
         }
     }
 
@@ -61,7 +63,7 @@ impl<'a> Sequence<'a> {
     pub fn at_offset(self, offset: usize) -> Option<(usize, usize, &'a [u8])> {
         let (pack, first, mut start) = match self {
             Self::Packed(pack) => (pack, 0, 0),
-            Self::Tree(tree) => tree.leaf_at_offset(offset)?,
+            Self::Tree(tree, reader) => tree.leaf_at_offset(offset, reader)?,
         };
         for at in 0..pack.len() {
             if offset < start + pack.get(at).len() {
@@ -85,7 +87,7 @@ impl<'a> Sequence<'a> {
     pub fn seek(self, probe: &[u8]) -> Elements<'a> {
         let (leaf, own) = match self {
             Self::Packed(pack) => ((pack, 0), pack.rank_of(Probe::of(probe))),
-            Self::Tree(tree) => tree.seek(Probe::of(probe)),
+            Self::Tree(tree, reader) => tree.seek(Probe::of(probe), reader),
         };
         Elements { all: self, left: leaf.1 + own..self.len(), leaf }
     }
@@ -112,10 +114,27 @@ impl<'a> Sequence<'a> {
         self.range(0..usize::MAX)
     }
 
+    /// Passes the elements with these ranks to `visit`, the last first if `is_reverse`, while it returns true. Returns
+    /// whether it always did. Unlike [`Sequence::range`] this keeps no cold leaf, so it can pass more data than fit in
+    /// memory.
+    #[inline]
+    pub fn walk(
+        self,
+        some: Range<usize>,
+        is_reverse: bool,
+        mut visit: impl FnMut(usize, &[u8]) -> bool,
+    ) -> bool {
+        let some = some.start..some.end.min(self.len());
+        match self {
+            Self::Packed(pack) => pack.walk((0, some), is_reverse, &mut visit),
+            Self::Tree(tree, reader) => tree.walk(some, is_reverse, Some(reader), visit),
+        }
+    }
+
     /// Returns a tree with these elements. The copy of a tree shares its nodes.
     #[must_use]
     pub fn to_tree(self) -> Tree {
-        if let Self::Tree(tree) = self {
+        if let Self::Tree(tree, _) = self {
             return tree.clone();
         }
         let mut tree = Tree::default();
@@ -127,7 +146,7 @@ impl<'a> Sequence<'a> {
     fn leaf(self, rank: usize) -> (Pack<'a>, usize) {
         match self {
             Self::Packed(pack) => (pack, 0),
-            Self::Tree(tree) => tree.leaf(rank),
+            Self::Tree(tree, reader) => tree.leaf(rank, reader),
         }
     }
 }

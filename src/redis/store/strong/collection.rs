@@ -7,21 +7,23 @@
 //!   a pack of the elements; or for a tree its number in its database u32, and its size u64
 //! ```
 //! Trees are local to a node. A change or a snapshot never contains a tree: it contains a pack, followed by edits that
-//! make it grow.
+//! make it grow. Bit 3 marks the [stub](super::cold) of a cold record, which is local too.
 
 use std::num::NonZeroU64;
 
 use smallvec::SmallVec;
 
+use super::cold::Stub;
 use crate::sequence::{Pack, Sequence};
 use base::record::{Record, fields::Fields};
 
 /// Maximum size in bytes of the elements that a record holds inline. Each change copies them, once for the record and
 /// once for its undo.
 pub(super) const PACKED_SIZE_MAX: usize = 1536;
+pub(super) const STUB: u8 = 1 << 3;
 const HAS_DEADLINE: u8 = 1 << 5;
 const SEEDED: u8 = 1 << 6;
-const TREE: u8 = 1 << 7;
+pub(super) const TREE: u8 = 1 << 7;
 
 /// The type of a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -82,7 +84,13 @@ impl Kind {
     #[inline]
     #[must_use]
     pub fn of(record: &Record<'_>) -> Option<Self> {
-        CollectionHeader::of(record).map(|(head, _)| head.kind)
+        Self::of_first_byte(*record.value.filter(|_| record.is_collection)?.first()? & !STUB)
+    }
+
+    #[inline(always)]
+    pub(super) fn of_first_byte(first: u8) -> Option<Self> {
+        let number = first & !(HAS_DEADLINE | SEEDED | TREE);
+        Self::ALL.get(usize::from(number).checked_sub(1)?).copied()
     }
 
     /// Returns the name that TYPE replies with. `None` stands for a string.
@@ -117,13 +125,12 @@ impl CollectionHeader {
         Self { kind, seed: None, deadline: None }
     }
 
-    /// Decodes the value of a collection's record. Returns `None` for a string.
+    /// Decodes the value of a collection's record. Returns `None` for a string or a stub.
     #[inline(always)]
     pub(super) fn of<'a>(record: &Record<'a>) -> Option<(Self, Storage<'a>)> {
         let mut fields = Fields::of(record.value.filter(|_| record.is_collection)?);
         let first = fields.u8()?;
-        let number = first & !(HAS_DEADLINE | SEEDED | TREE);
-        let kind = *Kind::ALL.get(usize::from(number).checked_sub(1)?)?;
+        let kind = Kind::of_first_byte(first)?;
         let seed = if first & SEEDED == 0 { None } else { Some(fields.u64()?) };
         let deadline =
             if first & HAS_DEADLINE == 0 { None } else { Some(NonZeroU64::new(fields.u64()?)?) };
@@ -160,6 +167,14 @@ impl CollectionHeader {
     }
 }
 
+/// Returns the size of a value without a deadline, with its tree. `first` is its first byte, or 0 for a string, and
+/// `size` is that of the string or the elements.
+pub(super) const fn hot_value_size(first: u8, size: usize) -> usize {
+    let seed = if first & SEEDED == 0 { 0 } else { size_of::<u64>() };
+    let tree = if first & TREE == 0 { 0 } else { size_of::<u32>() + size_of::<u64>() };
+    if first == 0 { size } else { 1 + seed + tree + size }
+}
+
 /// Updates the size field in the encoded record of a tree.
 #[inline(always)]
 pub(super) fn set_tree_size(record: &mut [u8], size: u64) {
@@ -181,10 +196,14 @@ pub(super) fn is_portable(record: &Record<'_>) -> bool {
         && (!record.is_collection || CollectionHeader::of(record).is_some_and(is_valid))
 }
 
-/// Returns the value of a record, unless the record refers to a tree.
+/// Returns the value of a record, unless it is a tree: one that the record refers to, or a cold one that was read.
 #[must_use]
 pub fn portable_value<'r>(record: &Record<'r>) -> Option<&'r [u8]> {
-    record.value.filter(|_| tree_of(record).is_none())
+    match CollectionHeader::of(record) {
+        Some((_, Storage::Packed(pack))) if pack.len() > PACKED_SIZE_MAX => None,
+        Some((_, Storage::Tree { .. })) => None,
+        Some((_, Storage::Packed(_))) | None => record.value,
+    }
 }
 
 /// Whether a record is a collection without elements, which is what the first change of a large collection stores.
@@ -211,7 +230,7 @@ pub fn has_deadline(record: &Record<'_>) -> bool {
 #[inline(always)]
 pub(super) fn is_stream(record: &Record<'_>) -> bool {
     record.is_collection
-        && matches!(record.value, Some([first, ..]) if first & !TREE == Kind::Stream as u8)
+        && matches!(record.value, Some([first, ..]) if first & !(TREE | STUB) == Kind::Stream as u8)
 }
 
 /// Returns the [deadline](CollectionHeader::deadline) of a record, if it has one.
@@ -238,14 +257,14 @@ pub(super) fn tree_of(record: &Record<'_>) -> Option<usize> {
     }
 }
 
-/// Returns the size in bytes of a record, including its tree.
+/// Returns the size in bytes of a record, including its tree. For a stub that is the size of the hot record.
 #[inline(always)]
 #[must_use]
 pub fn stored_size(record: &Record<'_>) -> u64 {
-    let tree = if let Some((_, Storage::Tree { size, .. })) = CollectionHeader::of(record) {
-        size
-    } else {
-        0
+    let elsewhere = match CollectionHeader::of(record) {
+        Some((_, Storage::Tree { size, .. })) => size,
+        Some((_, Storage::Packed(_))) => 0,
+        None => Stub::of(record).map_or(0, Stub::missing_size),
     };
-    record.encoded_size() as u64 + tree
+    record.encoded_size() as u64 + elsewhere
 }

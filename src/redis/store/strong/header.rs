@@ -1,7 +1,10 @@
 //! [`KeyHeader`] is what is known of a key without its value. TTL, TYPE, SCAN, KEYS, WATCH, expiry and eviction get
 //! nothing else, so they don't depend on where a value is.
 
-use super::collection::{Kind, deadline_of};
+use super::{
+    cold::{Stub, is_stub},
+    collection::{CollectionHeader, Kind, Storage, deadline_of, stored_size},
+};
 use base::record::{Record, Version};
 
 /// Each part is decoded only when it is asked for.
@@ -53,10 +56,37 @@ impl<'a> KeyHeader<'a> {
         deadline_of(&self.0)
     }
 
-    /// Returns the size of the encoded record, without the elements of a tree.
+    /// Whether the whole value is in the scratch file.
     #[inline(always)]
-    pub const fn encoded_size(&self) -> usize {
-        self.0.encoded_size()
+    pub fn is_cold(&self) -> bool {
+        is_stub(&self.0)
+    }
+
+    /// Returns the size of the encoded record, with the elements of a tree.
+    #[inline]
+    pub fn stored_size(&self) -> u64 {
+        stored_size(&self.0)
+    }
+
+    /// Returns the size of a string, or the [size](crate::sequence::Sequence::size) of a collection's elements.
+    pub fn value_size(&self) -> usize {
+        match (CollectionHeader::of(&self.0), Stub::of(&self.0)) {
+            (Some((_, Storage::Packed(pack))), _) => pack.len(),
+            (Some((_, Storage::Tree { size, .. })), _) => size as usize,
+            (None, Some(stub)) => stub.size as usize,
+            (None, None) => self.0.value.map_or(0, <[u8]>::len),
+        }
+    }
+
+    /// Returns the size of the value as the record holds it: without the elements of a tree, or a cold value.
+    pub fn inline_size(&self) -> usize {
+        self.0.value.map_or(0, <[u8]>::len)
+    }
+
+    /// Returns the size of the encoded record, without the elements of a hot tree.
+    #[inline(always)]
+    pub fn encoded_size(&self) -> usize {
+        self.0.encoded_size() + Stub::of(&self.0).map_or(0, |stub| stub.missing_size() as usize)
     }
 }
 
@@ -67,7 +97,6 @@ mod tests {
     use smallvec::SmallVec;
 
     use super::*;
-    use crate::strong::collection::{CollectionHeader, Storage};
     use base::record::Db;
 
     #[test]

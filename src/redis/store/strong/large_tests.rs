@@ -166,6 +166,9 @@ fn undo_keeps_a_large_element_without_a_copy() {
 #[test]
 fn a_digest_leaves_out_a_slot_before_it_reads_a_value_that_is_too_large() {
     let tables = with_string(None);
-    assert_eq!(tables.keys.digest_of(DB, 0, SIZE), (None, 0));
-    assert!(matches!(tables.keys.digest_of(DB, 0, 2 * SIZE), (Some(_), SIZE..)));
+    assert_eq!(tables.keys.digest_of((DB, 0), Coverage::Values, SIZE), (None, 0));
+    assert!(matches!(
+        tables.keys.digest_of((DB, 0), Coverage::Values, 2 * SIZE),
+        (Some(_), SIZE..)
+    ));
 }

@@ -12,6 +12,7 @@
 //! | `header` | what is known of a key without its value |
 //! | `database` | the records of one database |
 //! | `keys` | all databases by their numbers, and lookups in them |
+//! | `cold` | stubs, their pages, and the choice of what is spilled |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
 //! | `quiet` | the edits of streams that WATCH must not see |
 //! | `estimates` | the latest results of PFCOUNT |
@@ -33,6 +34,7 @@
 //! | `tables` | all of these together |
 
 mod change;
+mod cold;
 mod collection;
 mod database;
 mod deletions;
@@ -66,7 +68,7 @@ pub use collection::{
     Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, is_of_module,
     portable_value, stored_size,
 };
-pub use database::{Counts, Found, Totals};
+pub use database::{Counts, Coverage, Found, Totals};
 pub use features::{Feature, Features};
 pub use following::{
     FENCE_STREAM, FILES_SOURCE, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX,

@@ -33,4 +33,5 @@ pub enum NoteKind {
     Standby = 46,
     IndexDrop = 47,
     TermStarts = 48,
+    HeaderDigest = 49,
 }

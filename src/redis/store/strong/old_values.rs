@@ -4,6 +4,7 @@ use slab::Slab;
 
 use super::{
     change::StrongDb,
+    cold::Stub,
     collection::{CollectionHeader, Storage},
     database::Found,
     keys::Keys,
@@ -12,7 +13,10 @@ use super::{
     whole::{SharedKey, SharedValue},
 };
 use crate::{garbage::Garbage, key::Key, large::Large};
-use base::record::Version;
+use base::{
+    probe::{Mutant, planted},
+    record::Version,
+};
 
 /// Undo copies a record below this size instead of sharing it, so that a new value of the same size can still be
 /// written in place.
@@ -90,7 +94,7 @@ impl OldValues {
     }
 
     /// Records the undo for a key whose record is about to be replaced by one of `size` bytes, or removed. Takes the
-    /// record's tree out of its database.
+    /// record's tree or page out of its database.
     #[inline(always)]
     pub(super) fn retire(
         &mut self,
@@ -101,12 +105,14 @@ impl OldValues {
     ) {
         let database = keys.database(db);
         if let Some(found) = found
-            && let Some((head, Storage::Tree { number, .. })) =
-                CollectionHeader::of(&database.encoded(found).record())
+            && let current = database.encoded(found).record()
+            && current.is_collection
         {
-            let tree = keys.trees_mut(keys.slab_key(db)).remove(number);
-            let record = keys.database(db).encoded(found).bytes();
-            return self.retire_tree(db, record, SharedValue::Tree(head, tree));
+            if let Some((head, Storage::Tree { number, .. })) = CollectionHeader::of(&current) {
+                return self.retire_tree(keys, (db, found), head, number);
+            } else if let Some(stub) = Stub::of(&current) {
+                return self.retire_stub(keys, db, stub);
+            }
         }
         let Some(undo) = self.recording() else { return };
         let Some(found) = found else { return undo.note(db, key.bytes, None) };
@@ -118,10 +124,29 @@ impl OldValues {
             _ => undo.note(db, key.bytes, Some(database.encoded(found).bytes())),
         }
     }
-    fn retire_tree(&mut self, db: StrongDb, record: &[u8], tree: SharedValue) {
+
+    fn retire_tree(
+        &mut self,
+        keys: &mut Keys,
+        (db, found): (StrongDb, Found),
+        head: CollectionHeader,
+        number: usize,
+    ) {
+        let tree = keys.trees_mut(keys.slab_key(db)).remove(number);
+        keys.on_tree_changed(keys.slab_key(db), tree.spared_size(), 0);
+        let (record, tree) = (keys.database(db).encoded(found), SharedValue::Tree(head, tree));
         match self.recording() {
-            Some(undo) => undo.keep(db, record, Kept::Value(tree)),
+            Some(undo) => undo.keep(db, record.bytes(), Kept::Value(tree)),
             None => self.discard(tree),
+        }
+    }
+
+    /// Keeps the page of a cold record for undo, without reading it (D4).
+    #[cold]
+    fn retire_stub(&mut self, keys: &mut Keys, db: StrongDb, stub: Stub) {
+        let record = keys.change_cold(keys.slab_key(db), |database| database.release(stub));
+        if let Some(undo) = self.recording().filter(|_| !planted(Mutant::UndoForgetsPage)) {
+            undo.keep_cold(db, record);
         }
     }
 }

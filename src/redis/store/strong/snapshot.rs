@@ -6,6 +6,9 @@
 //!
 //! Each key is emitted once. The reader takes the keys of a slot in the order of their fingerprints, so whether it has
 //! reached a key is known from the key alone, however the table is rebuilt meanwhile.
+//!
+//! That order would cost a random read for each cold record. So a stub is only marked, and the marked records follow
+//! after the last slot, page by page.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -14,7 +17,8 @@ use std::{
 
 use super::{
     change::{Change, StrongDb},
-    collection::tree_of,
+    cold::{MarkedPages, Stub},
+    collection::{portable_value, tree_of},
     database::{Counts, Database, Found},
     following::Following,
     header::KeyHeader,
@@ -31,7 +35,7 @@ use super::{
 use crate::{garbage::Garbage, key::Key, sequence::Pruned, table::fingerprint};
 use base::{
     probe::{Mutant, planted},
-    record::{Record, Version},
+    record::{Encoded, Record, Version},
     shards::{ShardState, Slots},
 };
 
@@ -83,6 +87,7 @@ pub struct Snapshot {
     kept_size: usize,
     /// Trees that are waiting to be emitted, because the reader has reached them or they were saved before a change.
     trees: VecDeque<Unfolding>,
+    marked: MarkedPages,
     aside: PendingLargeChanges,
 }
 
@@ -111,6 +116,7 @@ impl Snapshot {
             kept: VecDeque::new(),
             kept_size: 0,
             trees: VecDeque::new(),
+            marked: MarkedPages::default(),
             aside: PendingLargeChanges::nothing(),
         }
     }
@@ -158,6 +164,7 @@ impl Snapshot {
     pub(super) fn end(self, keys: &mut Keys, garbage: &mut Garbage) {
         let trees = self.trees.into_iter().filter_map(|left| left.key.value?.into_tree());
         garbage.add_trees(trees.enumerate().collect());
+        garbage.add_pages(self.marked.into_pages());
         self.slab_keys.into_iter().for_each(|slab_key| keys.release(slab_key, garbage));
     }
 
@@ -189,10 +196,40 @@ impl Snapshot {
         let current = database.encoded(found);
         if let Some(db) = self.ahead(slab_key, key)
             && self.is_original(db, &current.record())
+            && !(planted(Mutant::SnapshotForgetsPage) && Stub::of(&current.record()).is_some())
+            && !self.mark(db, database, &current.record())
             && !self.share(db, database, found)
         {
             self.saved.push(db, current.bytes());
         }
+    }
+
+    /// Marks the record of a stub. Returns false for any other record.
+    #[inline]
+    fn mark(&mut self, db: StrongDb, database: &Database, record: &Record<'_>) -> bool {
+        let Some(stub) = Stub::of(record).filter(|_| !planted(Mutant::SnapshotEmitsStub)) else {
+            return false;
+        };
+        self.marked.mark(db, &database.pages, stub);
+        true
+    }
+
+    /// Passes marked records to `show` until `budget` is used up, once no more can be marked. Returns their cost.
+    fn read_marked(
+        &mut self,
+        budget: usize,
+        mut show: impl FnMut(&mut Self, StrongDb, Encoded<'_>) -> usize,
+    ) -> usize {
+        let (mut marked, mut taken) = (std::mem::take(&mut self.marked), 0);
+        while self.at.0 == self.db_end
+            && taken < budget
+            && self.trees.len() < TREES_MAX
+            && let Some(cost) = marked.take(|db, read| show(self, db, read))
+        {
+            taken += cost;
+        }
+        self.marked = marked;
+        taken
     }
 
     /// Notes that a key is getting a record with this version. Its previous record must have gone to
@@ -213,7 +250,7 @@ impl Snapshot {
         let current = database.encoded(found);
         let key = SharedKey::new(db, current, Some(value));
         match tree_of(&current.record()) {
-            Some(number) => self.trees.push_back(Unfolding::new(key, number)),
+            Some(number) => self.trees.push_back(Unfolding::new(key, Some(number))),
             None => self.kept.push_back(key),
         }
         true
@@ -295,16 +332,27 @@ impl Snapshot {
         }
         // The tables get a share of the budget too, or writers could keep the reader from ever finishing.
         budget = budget.saturating_sub(taken).max(budget.div_ceil(2));
-        self.scan(keys, budget, |snapshot, db, database, found| {
+        let scanned = self.scan(keys, budget, |snapshot, db, database, found| {
             let record = database.encoded(found).record();
             if tree_of(&record).is_some() {
                 snapshot.share(db, database, found);
             } else if snapshot.aside.wants(&record) {
                 snapshot.aside.add_record(db, record, database.large(found));
-            } else {
+            } else if !snapshot.mark(db, database, &record) {
                 show(Change::Put { db, record });
             }
             Some(record.encoded_size())
+        });
+        self.read_marked(budget.saturating_sub(scanned), |snapshot, db, read| {
+            let record = read.record();
+            if portable_value(&record).is_none() {
+                snapshot.trees.push_back(Unfolding::new(SharedKey::of_page(db, read), None));
+            } else if snapshot.aside.wants(&record) {
+                snapshot.aside.add_record(db, record, None);
+            } else {
+                show(Change::Put { db, record });
+            }
+            record.encoded_size()
         });
         self.is_read()
     }
@@ -329,9 +377,10 @@ impl Snapshot {
             key.discard(pruned);
         }
         let left = budget.saturating_sub(taken).max(budget.div_ceil(2));
-        self.scan(keys, left, |_, db, database, found| {
+        let scanned = self.scan(keys, left, |_, db, database, found| {
             Some(show(db, database.encoded(found).record()))
         });
+        self.read_marked(left.saturating_sub(scanned), |_, db, read| show(db, read.record()));
         self.is_read()
     }
 
@@ -346,10 +395,16 @@ impl Snapshot {
         let taken = self.saved.take(budget, |db, record| show(WholeKey::inline(db, record)));
         let left = budget.saturating_sub(taken);
         let scanned = self.scan(keys, left, |snapshot, db, database, found| {
-            let is_small = !snapshot.share(db, database, found);
-            is_small.then(|| show(WholeKey::inline(db, database.encoded(found).record())))
+            let record = database.encoded(found).record();
+            if snapshot.mark(db, database, &record) {
+                return Some(record.encoded_size());
+            }
+            (!snapshot.share(db, database, found)).then(|| show(WholeKey::inline(db, record)))
         });
-        taken + scanned
+        let left = left.saturating_sub(scanned);
+        taken
+            + scanned
+            + self.read_marked(left, |_, db, it| show(WholeKey::inline(db, it.record())))
     }
 
     /// Removes a large key that the reader has reached, or that was saved before a change. Pass it to
@@ -366,6 +421,7 @@ impl Snapshot {
             && self.saved.is_empty()
             && self.kept.is_empty()
             && self.trees.is_empty()
+            && self.marked.is_empty()
     }
 
     /// Advances the reader, and passes the records of the snapshot to `visit`, until `budget` is used up. `visit`

@@ -6,11 +6,13 @@ use std::{collections::VecDeque, sync::Arc};
 
 use super::{
     change::{Change, StrongDb},
+    cold::ColdRecord,
     keys::Binding,
     libraries::Library,
     patch::Patch,
     whole::SharedValue,
 };
+use crate::spill::Page;
 use base::{
     buffer::{KEPT_FOR_PEER, OutBuf, free_spare},
     record::{
@@ -30,7 +32,9 @@ const EDIT: u8 = 5;
 const RENAME: u8 = 6;
 const RESTORE_FOLLOWING: u8 = 7;
 const RESTORE_USER: u8 = 8;
+const RESTORE_COLD: u8 = 9;
 const TRAILER_SIZE: usize = 6;
+const KEPT_PAGE_SIZE: usize = size_of::<(u64, Arc<Page>)>();
 /// A buffer with more capacity than this shrinks when less than one part in [`SPARSE_PART`] of it is in use.
 const SHRUNK_SIZE_MIN: usize = KEPT_FOR_PEER;
 const SPARSE_PART: usize = 16;
@@ -43,6 +47,8 @@ pub(super) struct Undo {
     /// What the steps hold besides their bytes, each with the position of its step. `kept_size` is its total size.
     kept: VecDeque<(u64, Kept)>,
     kept_size: usize,
+    /// The same for the pages of cold records, of which one request may delete millions.
+    pages: VecDeque<(u64, Arc<Page>)>,
 }
 
 /// The shard state, with the version of the change that set it.
@@ -88,6 +94,7 @@ pub(super) enum UndoEntry {
     Rename((StrongDb, Vec<u8>), (StrongDb, Vec<u8>), Version),
     /// Restores an encoded record.
     Restore(StrongDb, Vec<u8>),
+    RestoreCold(StrongDb, ColdRecord),
     /// Restores a part of the following state: the stream and the value of a `Change::Following`.
     RestoreFollowing(Vec<u8>, Vec<u8>),
     RestoreKept(StrongDb, Vec<u8>, Kept),
@@ -115,6 +122,12 @@ impl Undo {
         self.kept_size += kept.size();
         self.kept.push_back((self.end(), kept));
         self.push(bytes, db, KEPT);
+    }
+
+    pub(super) fn keep_cold(&mut self, db: StrongDb, ColdRecord { page, index }: ColdRecord) {
+        self.kept_size += KEPT_PAGE_SIZE;
+        self.pages.push_back((self.end(), page));
+        self.push(&[index], db, RESTORE_COLD);
     }
 
     #[inline]
@@ -207,6 +220,11 @@ impl Undo {
                 let mut fields = Fields::of(&bytes);
                 UndoEntry::RestoreFollowing(fields.sized()?.to_vec(), fields.rest()?.to_vec())
             }
+            RESTORE_COLD => {
+                let (_, page) = self.pages.pop_back()?;
+                self.kept_size -= KEPT_PAGE_SIZE;
+                UndoEntry::RestoreCold(db, ColdRecord { page, index: *bytes.first()? })
+            }
             RESTORE_USER => UndoEntry::RestoreUser(bytes),
             PATCH => UndoEntry::Patch(db, bytes),
             MOVE_BACK => {
@@ -239,6 +257,9 @@ impl Undo {
             self.kept_size -= kept.size();
             release(kept);
         }
+        while self.pages.pop_front_if(|(at, _)| *at < until).is_some() {
+            self.kept_size -= KEPT_PAGE_SIZE;
+        }
         if was_large && self.steps.len() <= self.steps.capacity() / SPARSE_PART {
             self.shrink();
         }
@@ -254,6 +275,7 @@ impl Undo {
     fn shrink(&mut self) {
         self.steps.tail().shrink_to_fit();
         self.kept.shrink_to_fit();
+        self.pages.shrink_to_fit();
     }
 }
 

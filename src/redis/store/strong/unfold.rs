@@ -5,12 +5,15 @@ use slab::Slab;
 
 use super::{
     change::{Base, Change, StrongDb},
-    collection::tree_of,
+    collection::portable_value,
     keys::Keys,
     large::{LargeChange, PendingLargeChanges},
     whole::{SharedKey, SharedValue},
 };
-use crate::sequence::{Edit, Sequence, Steps, Tree};
+use crate::{
+    sequence::{Edit, Sequence, Steps, Tree},
+    spill::Reader,
+};
 use base::record::Record;
 
 /// Approximate size of one edit in bytes, unless a single element is larger.
@@ -23,14 +26,14 @@ pub(super) struct Unfolding {
     pub(super) key: SharedKey,
     /// The rank of the next element, or `None` until the put is emitted.
     next: Option<usize>,
-    /// The number of the database's tree of which `key` has a clone, and the rank up to which that is unshared.
-    original: usize,
+    /// The number of the database's tree of which `key` has a clone, if any, and the rank up to which that is unshared.
+    original: Option<usize>,
     unshared: usize,
 }
 
 impl Unfolding {
-    /// `key` must hold a clone of the tree with the number `original`.
-    pub(super) const fn new(key: SharedKey, original: usize) -> Self {
+    /// `key` must hold a tree.
+    pub(super) const fn new(key: SharedKey, original: Option<usize>) -> Self {
         Self { key, next: None, original, unshared: 0 }
     }
 
@@ -41,7 +44,7 @@ impl Unfolding {
     /// Runs a step of [`Tree::unshare`] on the original among `trees`. Returns its cost, or `None` if nothing is left.
     /// Another tree may have taken that number since, which does no harm.
     pub(super) fn unshare(&mut self, trees: &mut Slab<Tree>) -> Option<usize> {
-        let original = trees.get_mut(self.original)?;
+        let original = trees.get_mut(self.original?)?;
         // The bound keeps writers from prolonging the snapshot for ever.
         let end = original.len().min(2 * tree_in(&self.key).len());
         if tree_in(&self.key).size() < UNSHARED_SIZE_MIN || self.unshared >= end {
@@ -67,7 +70,8 @@ impl Unfolding {
             self.next = Some(0);
             return empty_size;
         };
-        let (mut edit, mut left) = (Edit::new(), Sequence::Tree(tree).range(*next..usize::MAX));
+        let (mut edit, reader) = (Edit::new(), &Reader::default());
+        let mut left = Sequence::Tree(tree, reader).range(*next..usize::MAX);
         let Record { key, version, expires_at_ms, .. } = record;
         let change = |steps| Change::Edit {
             db,
@@ -100,9 +104,11 @@ impl Unfolding {
 
 /// Passes changes of bounded size to `show` that rebuild one key. `record` is the key's current record.
 pub fn unfold(keys: &Keys, db: StrongDb, record: Record<'_>, mut show: impl FnMut(Change<'_>)) {
-    let Some(number) = tree_of(&record) else { return show(Change::Put { db, record }) };
+    if portable_value(&record).is_some() {
+        return show(Change::Put { db, record });
+    }
     let key = keys.shared_key(db, record.key).expect("the record is current");
-    let mut unfolding = Unfolding::new(key, number);
+    let mut unfolding = Unfolding::new(key, None);
     while !unfolding.is_done() {
         unfolding.step(usize::MAX, &mut PendingLargeChanges::nothing(), &mut show);
     }

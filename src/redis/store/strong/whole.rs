@@ -7,11 +7,12 @@ use smallvec::SmallVec;
 
 use super::{
     change::StrongDb,
-    collection::{Collection, CollectionHeader, Storage, tree_of},
+    collection::{Collection, CollectionHeader, Storage, portable_value, tree_of},
 };
 use crate::{
     large::Large,
     sequence::{Pruned, Sequence, Tree},
+    spill::Reader,
 };
 use base::record::{Encoded, Record};
 
@@ -32,6 +33,8 @@ pub struct SharedKey {
     copy: Box<[u8]>,
     /// `None` for a small record.
     pub(super) value: Option<SharedValue>,
+    /// Keeps the cold leaves that were read.
+    reader: Reader,
 }
 
 /// A large value that later changes of the tables don't affect, and that shares its memory with them. Undo, snapshots,
@@ -46,10 +49,9 @@ pub enum SharedValue {
 impl SharedValue {
     /// Returns the collection of a tree.
     #[inline]
-    #[must_use]
-    pub const fn collection(&self) -> Option<Collection<'_>> {
+    const fn collection<'a>(&'a self, reader: &'a Reader) -> Option<Collection<'a>> {
         let Self::Tree(head, tree) = self else { return None };
-        Some(Collection { head: *head, elements: Sequence::Tree(tree) })
+        Some(Collection { head: *head, elements: Sequence::Tree(tree, reader) })
     }
 
     pub(super) fn into_tree(self) -> Option<Tree> {
@@ -90,7 +92,19 @@ impl SharedKey {
                 copy.into()
             }
         };
-        Self { db, copy, value }
+        Self { db, copy, value, reader: Reader::default() }
+    }
+
+    /// Copies a record from a page. A large pack becomes a tree again.
+    pub(super) fn of_page(db: StrongDb, read: Encoded<'_>) -> Self {
+        let large =
+            Collection::packed(&read.record()).filter(|_| portable_value(&read.record()).is_none());
+        Self::new(db, read, large.map(|it| SharedValue::Tree(it.head, it.elements.to_tree())))
+    }
+
+    /// Frees the cold leaves that [`SharedKey::get`] has read. A reader of slices must do so after each.
+    pub fn release_pages(&mut self) {
+        self.reader.release();
     }
 
     /// Returns the record, which for a tree has no elements.
@@ -108,7 +122,7 @@ impl SharedKey {
     #[must_use]
     pub fn get(&self) -> WholeKey<'_> {
         let record = self.record();
-        let tree = self.value.as_ref().and_then(SharedValue::collection);
+        let tree = self.value.as_ref().and_then(|value| value.collection(&self.reader));
         WholeKey { db: self.db, record, collection: tree.or_else(|| Collection::packed(&record)) }
     }
 }
@@ -151,7 +165,8 @@ mod tests {
         (0..10_000).for_each(|_| edit.push(&[b"element"]));
         edit.steps().iter().for_each(|step| step.apply(&mut tree, &mut Pruned::default()));
         let value = SharedValue::Tree(CollectionHeader::plain(Kind::List), tree);
-        assert_eq!((value.collection().unwrap().elements.len(), value.overhead()), (10_000, 0));
+        let len = value.collection(&Reader::default()).unwrap().elements.len();
+        assert_eq!((len, value.overhead()), (10_000, 0));
         old.discard(value);
         assert!(!old.garbage.is_empty());
     }

@@ -11,6 +11,7 @@
 //!   end     hits u32, misses u32
 //!   import  the next slot u32, the base of versions u64: see [`crate::upgrade`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`crate::digests`]
+//!   header digest  the same, without the values
 //!   time    Unix milliseconds u64: when the entry ran. It is the last note of each entry
 //!   standby whether one is registered from here on, u8: see [`crate::standbys`]
 //!   term starts  only in a snapshot: see [`raft::TermStarts`]
@@ -29,7 +30,7 @@ use base::record::{
 };
 use data::{
     lua::FailedCall,
-    store::strong::{Change, NoteKind},
+    store::strong::{Change, Coverage, NoteKind},
     tx::Lookups,
 };
 
@@ -39,6 +40,7 @@ const READS: u8 = NoteKind::Reads as u8;
 const END: u8 = NoteKind::End as u8;
 const IMPORT: u8 = NoteKind::Import as u8;
 const DIGEST: u8 = NoteKind::Digest as u8;
+const HEADER_DIGEST: u8 = NoteKind::HeaderDigest as u8;
 const SUBSCRIPTIONS: u8 = NoteKind::Subscriptions as u8;
 const FAILED: u8 = NoteKind::Failed as u8;
 const SERVED: u8 = NoteKind::Served as u8;
@@ -88,7 +90,8 @@ impl<'a> Note<'a> {
             }
             Self::Digest(digest) => {
                 digest.encode(Body::of(&mut bytes));
-                Change::encode_note(DIGEST, &[&bytes], changes);
+                let kind = if digest.coverage == Coverage::Values { DIGEST } else { HEADER_DIGEST };
+                Change::encode_note(kind, &[&bytes], changes);
             }
             Self::Failed(call) => {
                 call.encode(Body::of(&mut bytes));
@@ -138,7 +141,8 @@ impl<'a> Note<'a> {
             SERVED => Self::Served,
             STANDBY => Self::Standby { is_registered: fields.flag()? },
             TIME => Self::Time { ms: fields.u64()? },
-            DIGEST => Self::Digest(Digest::decode(&mut fields)?),
+            DIGEST => Self::Digest(Digest::decode(Coverage::Values, &mut fields)?),
+            HEADER_DIGEST => Self::Digest(Digest::decode(Coverage::Headers, &mut fields)?),
             FAILED => Self::Failed(FailedCall::decode(&mut fields)?),
             IMPORT => Self::Import(Import::decode(&mut fields)?),
             END => Self::End(Lookups { hits: fields.u32()?, misses: fields.u32()? }),

@@ -17,7 +17,7 @@ use crate::{
     },
     store::{
         Key, PageCursor, RECORD_COST, ScanCursor, ScanSource,
-        strong::{KeyHeader, Kind, StrongDb, Tables, Watch, stored_size},
+        strong::{KeyHeader, Kind, StrongDb, Tables, Watch},
     },
     tx::Tx,
 };
@@ -172,9 +172,10 @@ fn begin_copy(
 pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     server::memory_usage_key(args)?;
     let (key, db) = (key(tx, args, 2)?, tx.db);
-    let record = tx.meet(key).is_some().then(|| tx.tables().keys.get(db, key.bytes)).flatten();
-    match record {
-        Some(record) => reply.integer(stored_size(&record) as i64 + RECORD_COST as i64),
+    let header =
+        tx.meet(key).is_some().then(|| tx.tables().keys.header_of(db, key.bytes)).flatten();
+    match header {
+        Some(header) => reply.integer(header.stored_size() as i64 + RECORD_COST as i64),
         None => reply.null(),
     }
     Ok(())

@@ -3,12 +3,24 @@
 use std::num::NonZeroU64;
 
 use crate::command::types::{hashes, json::with_document};
-use base::{meter::Meter, record::Record};
+use base::meter::Meter;
 use search::{Definition, Document, HashFields, Paths};
-use store::strong::{Collection, Kind, StrongDb, Tables, WholeKey, deadline_of};
+use store::{
+    spill::Reader,
+    strong::{Collection, Kind, StrongDb, Tables, WholeKey, deadline_of},
+};
 
 pub(super) fn kind_of(definition: &Definition) -> Kind {
     if definition.is_on_json() { Kind::Json } else { Kind::Hash }
+}
+
+/// Looks up a key of database 0. Indexes pass many keys, so each gets a reader of its own.
+pub(super) fn look_up<'a>(
+    tables: &'a Tables,
+    key: &[u8],
+    reader: &'a Reader,
+) -> Option<WholeKey<'a>> {
+    tables.keys.read(StrongDb::FIRST, tables.keys.key(key), reader)
 }
 
 /// Passes a key to `visit` if it is a document of this kind at `wall_ms`. Expired fields are left out. Of a
@@ -35,13 +47,15 @@ pub(super) fn read(
 }
 
 /// Returns the first time after `wall_ms` at which a key or one of its fields may expire.
-pub(super) fn next_expiry(tables: &Tables, record: Record<'_>, wall_ms: u64) -> Option<u64> {
+pub(super) fn next_expiry(
+    WholeKey { record, collection, .. }: WholeKey<'_>,
+    wall_ms: u64,
+) -> Option<u64> {
     record.visible(wall_ms)?;
     let of_fields = match deadline_of(&record) {
         // The leader has not logged the next deadline yet.
         Some(deadline) if deadline <= wall_ms => {
-            let hash = tables.keys.whole(StrongDb::FIRST, record).collection?;
-            let fields = hashes::fields(without_expired_fields(hash, wall_ms));
+            let fields = hashes::fields(without_expired_fields(collection?, wall_ms));
             fields.filter_map(|field| field.expires_at_ms).min()
         }
         deadline => deadline,

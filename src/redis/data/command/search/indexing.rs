@@ -4,7 +4,7 @@
 
 use std::{rc::Rc, sync::Arc};
 
-use super::documents::{kind_of, next_expiry, read};
+use super::documents::{kind_of, look_up, next_expiry, read};
 use base::{
     meter::Meter,
     probe::{Mutant, planted},
@@ -13,9 +13,10 @@ use base::{
 use search::{Definition, Progress, Update, Work};
 use store::{
     PageCursor,
+    spill::Reader,
     strong::{
         ChangedKeys, IndexState, Indexes, LocalIndex, Pace, Scan, Slice, StrongDb, Tables,
-        deadline_of, stored_size,
+        deadline_of,
     },
 };
 
@@ -148,7 +149,7 @@ fn budget(tables: &Tables, indexes: &mut Indexes, slice: usize, slices: usize) -
     let prefixes = indexes.prefix_count();
     let Indexes { changed, pace, .. } = indexes;
     for (_, key) in changed.since(pace.earned_until) {
-        let size = tables.keys.get(StrongDb::FIRST, key).map_or(0, |record| stored_size(&record));
+        let size = tables.keys.header_of(StrongDb::FIRST, key).map_or(0, |it| it.stored_size());
         pace.on_changed(size as usize, prefixes);
     }
     pace.earned_until = changed.end();
@@ -351,7 +352,9 @@ impl Key<'_> {
         room: u64,
     ) -> Progress {
         let Self { key, wall_ms, is_resumed } = self;
-        let (record, kind) = (tables.keys.get(StrongDb::FIRST, key), kind_of(index.definition()));
+        let (reader, kind) = (&Reader::default(), kind_of(index.definition()));
+        let whole = look_up(tables, key, reader);
+        let record = whole.map(|whole| whole.record);
         let expiry =
             record.and_then(|it| it.expires_at_ms.into_iter().chain(deadline_of(&it)).min());
         if expiry.is_some_and(|expiry| expiry <= wall_ms) {
@@ -360,11 +363,11 @@ impl Key<'_> {
             index.expired.remove(key);
         }
         // A key that has expired is not due again, or it would take the time of all turns until a leader deletes it.
-        let due_ms = record.and_then(|record| next_expiry(tables, record, wall_ms));
+        let due_ms = whole.and_then(|whole| next_expiry(whole, wall_ms));
         let update = Update { key, document: None, due_ms };
         let mut progress = None;
-        if let Some(record) = record {
-            let (whole, meter) = (tables.keys.whole(StrongDb::FIRST, record), &Meter::unlimited());
+        if let Some(whole) = whole {
+            let meter = &Meter::unlimited();
             let definition = Rc::clone(index.contents.shared_definition());
             read(whole, kind, wall_ms, (&|| definition.paths(), meter), &mut |document| {
                 let copied = meter.size() / COPIED_PER_STEP + meter.steps() as usize;

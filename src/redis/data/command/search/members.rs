@@ -7,7 +7,7 @@
 //! blocked command. A cursor is valid at only one node, so the state that the client's node keeps is empty.
 
 use super::{
-    documents::{kind_of, read},
+    documents::{kind_of, look_up, read},
     indexing::scan_page,
     waiting,
 };
@@ -20,7 +20,8 @@ use base::{
 use search::{Definition, Work};
 use store::{
     PageCursor,
-    strong::{IndexState, Kind, LocalIndex, Pace, Scan, StrongDb, Tables, stored_size},
+    spill::Reader,
+    strong::{IndexState, Kind, LocalIndex, Pace, Scan, StrongDb, Tables},
 };
 
 /// The check of a document may take this many bytes however little memory is left, because it serves a deletion.
@@ -63,11 +64,11 @@ fn listed(index: &LocalIndex, tables: &Tables) -> Vec<Vec<u8>> {
 }
 
 fn has_expired(index: &LocalIndex, tables: &Tables, key: &[u8]) -> bool {
-    let Some(record) = tables.keys.get(StrongDb::FIRST, key) else { return false };
-    let (kind, whole) = (kind_of(index.definition()), tables.keys.whole(StrongDb::FIRST, record));
+    let (kind, reader) = (kind_of(index.definition()), &Reader::default());
+    let Some(whole) = look_up(tables, key, reader) else { return false };
     let (paths, mut is_visible) = (|| index.definition().paths(), false);
     read(whole, kind, index.updated_ms, (&paths, &Meter::unlimited()), &mut |_| is_visible = true);
-    Kind::of(&record) == Some(kind) && !is_visible
+    Kind::of(&whole.record) == Some(kind) && !is_visible
 }
 
 /// Scans all keys, or those of the next slice.
@@ -108,12 +109,13 @@ fn is_member(tx: &Tx<'_>, definition: &Definition, key: &[u8]) -> Checked<'stati
         let is_expired = || index.expired.contains(key) && has_expired(index, tables, key);
         return Ok(index.contents.contains(key) || is_expired());
     }
-    let Some(record) = tables.keys.get(StrongDb::FIRST, key) else { return Ok(false) };
-    let steps = Pace::earned_by(stored_size(&record) as usize);
+    let reader = &Reader::default();
+    let Some(whole) = look_up(tables, key, reader) else { return Ok(false) };
+    let size = tables.keys.header_of(StrongDb::FIRST, key).map_or(0, |it| it.stored_size());
+    let steps = Pace::earned_by(size as usize);
     let (mut work, mut is_member) = (Work::new(steps, steps), Some(true));
     work.set_scratch_max(tx.meter.size_left().max(SCRATCH_MIN));
-    let (whole, paths) = (tables.keys.whole(StrongDb::FIRST, record), || definition.paths());
-    let wall_ms = tx.options.wall_ms;
+    let (wall_ms, paths) = (tx.options.wall_ms, || definition.paths());
     read(whole, kind_of(definition), wall_ms, (&paths, &Meter::unlimited()), &mut |document| {
         is_member = search::is_in_index(definition, key, document, &mut work);
     });

@@ -14,6 +14,7 @@ use crate::{
     rdb,
     store::{
         sequence::{Diff, Pruned, Sequence, Steps},
+        spill::Reader,
         strong::{Change, Collection, NoteKind},
     },
 };
@@ -80,7 +81,8 @@ impl Edited<'_> {
         }
         let (mut tree, pruned) = (self.before.elements.to_tree(), &mut Pruned::default());
         self.steps.iter().for_each(|step| step.apply(&mut tree, pruned));
-        let after = Collection { elements: Sequence::Tree(&tree), ..self.before };
+        let reader = &Reader::default();
+        let after = Collection { elements: Sequence::Tree(&tree, reader), ..self.before };
         let descriptor = descriptor(after.head.kind);
         if (descriptor.is_complete)(after)
             && meter.check_size(copy_size + memory_of_dump(after)).is_ok()

@@ -16,9 +16,10 @@ use crate::{
     store::{
         Key,
         sequence::{Edit, Steps},
+        spill::Reader,
         strong::{
             Base, Change, Collection, CollectionHeader, Copied, EditTarget, Found, Kind, StrongDb,
-            portable_value, stored_size,
+            portable_value,
         },
     },
     tx::{
@@ -213,10 +214,14 @@ impl Tx<'_> {
     /// If the key holds a string, or a rank is out of range.
     #[inline]
     pub(crate) fn edit(&mut self, key: Key<'_>, head: CollectionHeader, edit: &mut Edit) {
-        match self.tables.keys.edited(self.db, key) {
-            _ if edit.is_empty() => {}
-            // On a node other than the leader, the command may have treated a key as absent that has only expired.
-            _ if !self.options.leads() => self.stop(),
+        if edit.is_empty() {
+            return;
+        }
+        // On a node other than the leader, the command may have treated a key as absent that has only expired.
+        if !self.options.leads() {
+            return self.stop();
+        }
+        match self.tables.edited(self.db, key) {
             Some(held) => self.use_up((key, held), held.stamp.1, edit),
             None => {
                 assert!(self.tables.keys.find(self.db, key).is_none(), "a string is edited");
@@ -249,7 +254,7 @@ impl Tx<'_> {
     pub(crate) fn edit_in_vain(&mut self, key: Key<'_>) {
         if !self.options.leads() {
             self.stop();
-        } else if let Some(held) = self.tables.keys.edited(self.db, key) {
+        } else if let Some(held) = self.tables.edited(self.db, key) {
             self.edit_at((key, held), held.stamp.1, Steps::default());
         }
     }
@@ -257,7 +262,7 @@ impl Tx<'_> {
     /// Like [`Tx::edit`], for the consumer groups or the counters of an existing stream. As in Redis, such an edit
     /// wakes no blocked client and aborts no transaction that watches the key.
     pub(crate) fn edit_quietly(&mut self, key: Key<'_>, edit: &mut Edit) {
-        let Some(held) = self.tables.keys.edited(self.db, key).filter(|_| !edit.is_empty()) else {
+        let Some(held) = self.tables.edited(self.db, key).filter(|_| !edit.is_empty()) else {
             return;
         };
         if !self.options.leads() {
@@ -287,7 +292,7 @@ impl Tx<'_> {
             self.tables.create((self.db, key), head, (version, end), edit.steps());
         Change::encode_put(self.db, record, self.changes);
         self.on_change(key);
-        if !is_whole && let Some(held) = self.tables.keys.edited(self.db, key) {
+        if !is_whole && let Some(held) = self.tables.edited(self.db, key) {
             self.use_up((key, held), end, edit);
         }
     }
@@ -307,7 +312,7 @@ impl Tx<'_> {
     /// Logs a small value anew, and a large one as a [`Change::Copy`]. `is_move` means that the deletion of `from`
     /// follows.
     pub(super) fn log_copy(&mut self, from: Key<'_>, (db, to): (StrongDb, Key<'_>), is_move: bool) {
-        let Some(found) = self.tables.keys.find(self.db, from) else { return };
+        let Some(found) = self.tables.find_hot(self.db, from) else { return };
         let held = self.tables.keys.record(self.db, found);
         let (own, end, is_collection) = (self.db, held.expires_at_ms, held.is_collection);
         let is_whole = is_collection || !self.tables.keys.is_large(own, found);
@@ -327,7 +332,8 @@ impl Tx<'_> {
                 Copied::MovedString
             } else {
                 let size = held.encoded_size();
-                let freed = self.tables.keys.record_of(db, to).map_or(0, |old| stored_size(&old));
+                let freed =
+                    self.tables.keys.find_header(db, to).map_or(0, |old| old.1.stored_size());
                 if !self.may_allocate(size, freed as usize) {
                     return;
                 }
@@ -396,10 +402,17 @@ impl Tx<'_> {
     /// Logs that a client is about to delete the collection at `found`, or most of it, if it is large.
     #[inline(never)]
     pub(super) fn note_loss_if_large(&mut self, found: Found) {
-        let held = self.tables.keys.collection(self.db, found);
+        let (keys, reader) = (&self.tables.keys, &Reader::default());
+        let header = keys.header(self.db, found);
+        // Each element takes at least two bytes.
+        if header.value_size() < 2 * LargeLoss::ELEMENTS_MIN || !self.options.leads() {
+            return;
+        }
+        let held =
+            keys.read(self.db, keys.key(header.key()), reader).and_then(|key| key.collection);
         let held = held.filter(|held| held.elements.len() >= LargeLoss::ELEMENTS_MIN);
         let elements = held.map_or(0, crate::command::types::len);
-        if elements >= LargeLoss::ELEMENTS_MIN && self.options.leads() {
+        if elements >= LargeLoss::ELEMENTS_MIN {
             LargeLoss { elements: elements as u64 }.encode(self.changes);
         }
     }
@@ -407,9 +420,8 @@ impl Tx<'_> {
     /// Like [`Tx::note_loss_if_large`], for an edit. One of a hash with expiring fields may be their expiry.
     #[cold]
     fn note_large_edit(&mut self, key: Key<'_>) {
-        let keys = &self.tables.keys;
-        if let Some(found) = keys.find(self.db, key)
-            && keys.collection(self.db, found).is_some_and(|held| held.head.deadline.is_none())
+        if let Some((found, header)) = self.tables.keys.find_header(self.db, key)
+            && header.deadline().is_none()
         {
             self.note_loss_if_large(found);
         }
@@ -418,8 +430,9 @@ impl Tx<'_> {
     /// Logs the commands that a Redis replica gets for an edit that is not applied yet.
     #[inline(never)]
     fn log_commands(&mut self, key: Key<'_>, steps: Steps<'_>, expiry: [Option<u64>; 2]) {
-        let (found, start) = (self.tables.keys.find(self.db, key), self.changes.len());
-        if let Some(before) = found.and_then(|found| self.tables.keys.collection(self.db, found)) {
+        let (reader, start) = (&Reader::default(), self.changes.len());
+        let held = self.tables.keys.read(self.db, key, reader);
+        if let Some(before) = held.and_then(|held| held.collection) {
             let edited = Edited { key: key.bytes, before, steps, expiry };
             encode_note(self.changes, |commands| edited.write(commands, &self.meter));
         }
@@ -438,7 +451,7 @@ impl Tx<'_> {
 impl Tx<'_> {
     /// Sets or clears the deadline of a hash, if it exists.
     pub(crate) fn set_deadline(&mut self, key: Key<'_>, at_ms: Option<NonZeroU64>) {
-        let Some(held) = self.tables.keys.edited(self.db, key) else { return };
+        let Some(held) = self.tables.edited(self.db, key) else { return };
         let base = Base::of(held.stamp.0);
         let (hashed, key) = (Some(key), key.bytes);
         self.change(hashed, |db, version| Change::Deadline { db, version, key, base, at_ms });

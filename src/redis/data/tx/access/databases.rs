@@ -82,7 +82,7 @@ impl Tx<'_> {
             return self.change(None, |_, version| Change::Flush { db, version });
         }
         let keys: Vec<_> =
-            self.tables.keys.records_of(db).map(|record| record.key.to_vec()).collect();
+            self.tables.keys.headers_of(db).map(|header| header.key().to_vec()).collect();
         self.outcome.charge(keys.len(), 0);
         let own = std::mem::replace(&mut self.db, db);
         keys.iter().for_each(|key| self.remove(self.key(key)));

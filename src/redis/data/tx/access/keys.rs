@@ -67,9 +67,8 @@ impl Tx<'_> {
         is_read: bool,
     ) -> Option<(Option<Kind>, Held<'_>)> {
         let found = if is_read { self.look_up(key) } else { self.find(key) }?;
-        let record = self.tables.keys.record(self.db, found);
-        let value = if record.is_collection { Some(&[][..]) } else { record.value };
-        Some((Kind::of(&record), Held::of(&Record { value, ..record }, 0)?))
+        let (kind, record) = self.tables.keys.string(self.db, found);
+        Some((kind, Held::of(&record, 0)?))
     }
 
     /// Whether a key exists. Counts a keyspace hit or miss.
@@ -234,6 +233,7 @@ impl Tx<'_> {
     #[inline(always)]
     fn place(&mut self, key: Key<'_>) -> Place {
         self.outcome.work.keys += 1;
+        self.tables.keys.release_pages();
         self.check_readable(key);
         let Some((found, header)) = self.tables.keys.find_header(self.db, key) else {
             self.outcome.see(self.tables.last_change(self.db, key, None));
@@ -319,7 +319,7 @@ impl Tx<'_> {
             return self.records().test(key.bytes, Action::Delete);
         }
         let Some(found) = self.find(key) else { return false };
-        if self.tables.keys.record(self.db, found).is_collection {
+        if self.tables.keys.header(self.db, found).kind().is_some() {
             self.note_loss_if_large(found);
         }
         self.remove(key);
@@ -338,7 +338,7 @@ impl Tx<'_> {
 
     /// Sets or clears the expiry time of a key, which must exist.
     pub(crate) fn set_expiry(&mut self, key: Key<'_>, at_ms: Option<u64>) {
-        match self.tables.keys.edited(self.db, key) {
+        match self.tables.edited(self.db, key) {
             Some(held) => self.edit_at((key, held), at_ms, Steps::default()),
             None if !self.may_move(key) => {}
             None => self.change(Some(key), |db, version| Change::Expire {
@@ -356,8 +356,8 @@ impl Tx<'_> {
         if self.tables.memory() as usize <= self.meter.size_left() {
             return true;
         }
-        let value = self.tables.keys.record_of(self.db, key).and_then(|record| record.value);
-        self.meter.check_size(value.map_or(0, <[u8]>::len)).is_ok()
+        let header = self.tables.keys.find_header(self.db, key);
+        self.meter.check_size(header.map_or(0, |(_, header)| header.value_size())).is_ok()
     }
 
     /// Overwrites a part of a string that was just looked up and has `size` bytes. The part must end within the size

@@ -25,7 +25,10 @@ impl Tx<'_> {
         reply: &mut ReplyWriter<'_>,
     ) -> Result<(), CommandError<'r>> {
         let before = self.changes.len();
-        let outcome = function(self, args, reply);
+        let outcome = match self.tables.spill_file() {
+            None => function(self, args, reply),
+            Some(_) => self.call_spilling(function, args, reply),
+        };
         if let Err(CommandError::Exceeded(exceeded)) = outcome {
             self.meter.exceed(exceeded);
         }

@@ -53,18 +53,18 @@ impl Tx<'_> {
         match change {
             Change::Copy { from: (other, source, copied), .. } => {
                 self.db = other;
-                self.tables.keys.get(other, source)?;
+                self.tables.keys.header_of(other, source)?;
                 let source = self.tables.keys.key(source);
                 self.log_copy(source, (db, key), copied == Copied::MovedString);
             }
             Change::Deadline { at_ms, .. } => {
-                self.tables.keys.edited(db, key)?;
+                self.tables.edited(db, key)?;
                 self.set_deadline(key, at_ms);
             }
             // The owner's log has the client's deletion. `quorate undo` must not find it a second time here.
             Change::Delete { .. } => self.remove_unasked(key, Removal::Moved),
             Change::Edit { expires_at_ms, steps, .. } => {
-                let held = self.tables.keys.edited(db, key)?;
+                let held = self.tables.edited(db, key)?;
                 steps.effect_on(held.len)?;
                 self.edit_at((key, held), expires_at_ms, steps);
             }
@@ -102,9 +102,9 @@ impl Tx<'_> {
         const KEY_COST: usize = 128;
         let mut keys = Vec::new();
         if *budget > 0 && self.tables.keys.slot(db, slot).0 > 0 {
-            self.tables.keys.page_records(db, slot, PageCursor::default(), |record| {
-                keys.push(record.key.to_vec());
-                let size = record.key.len() + record.value.map_or(0, <[u8]>::len);
+            self.tables.keys.page(db, slot, PageCursor::default(), |header| {
+                keys.push(header.key().to_vec());
+                let size = header.key().len() + header.inline_size();
                 *budget = budget.saturating_sub(KEY_COST + size);
                 *budget > 0
             });

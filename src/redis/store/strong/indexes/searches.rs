@@ -13,7 +13,7 @@ use std::{
 use corosensei::{Coroutine, CoroutineResult, Yielder, stack::DefaultStack};
 use smallvec::SmallVec;
 
-use crate::strong::{Keys, SharedKey, StrongDb, stored_size};
+use crate::strong::{Keys, SharedKey, StrongDb};
 use base::{
     buffer::OutBuf,
     meter::{Exceeded, Meter},
@@ -225,7 +225,7 @@ impl Searches {
                 && !view.saved.borrow().contains_key(key)
                 && let Some(old) = keys.shared_key(StrongDb::FIRST, key)
             {
-                let size = keys.get(StrongDb::FIRST, key).map_or(0, |it| stored_size(&it));
+                let size = keys.header_of(StrongDb::FIRST, key).map_or(0, |it| it.stored_size());
                 view.size.set(view.size.get() + SAVED_ENTRY_SIZE + key.len() + size as usize);
                 view.saved.borrow_mut().insert(key.into(), old);
             }

@@ -10,7 +10,7 @@ use crate::{
     sequence::{Prefetch, Steps},
     strong::{
         change::{Change, Copied, StrongDb},
-        collection::{has_deadline, is_of_module},
+        collection::{Collection, has_deadline, is_of_module, portable_value},
         database::Found,
         estimates::Estimates,
         features::Feature,
@@ -46,12 +46,18 @@ impl Tables {
             if self.features.has(Feature::Collections) {
                 prefetch_edits(&self.keys, &some, &hashed);
             }
+            if self.cold_memory() > 0 {
+                hint_values(&self.keys, &some, &hashed);
+            }
             let mut hashed = hashed.iter().copied();
             for change in some {
                 match change {
                     Change::Note(note) => on_note(self, note),
                     _ => self.apply_at(change, change.key().and_then(|_| hashed.next())),
                 }
+            }
+            if !planted(Mutant::LoadsWithoutSpilling) {
+                self.balance();
             }
         }
         true
@@ -70,6 +76,7 @@ impl Tables {
             let large = Large::adopt(change, size);
             let key = self.keys.key(large.record().key);
             self.put_large(db, key, self.keys.find(db, key), &large);
+            self.balance();
             return true;
         }
         self.apply_all(&change, |_, _| {})
@@ -142,6 +149,7 @@ impl Tables {
         }
         self.save(db, key, found, record.encoded_size());
         self.announce(db, key, record.version);
+        self.on_stored(db, key, record);
         self.keys.put(db, key, found, record)
     }
 
@@ -149,6 +157,7 @@ impl Tables {
     fn put_large(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, record: &Large) {
         self.save(db, key, found, record.bytes().len());
         self.announce(db, key, record.record().version);
+        self.on_stored(db, key, &record.record());
         let hashing = (self.keys.slots(), self.keys.seed);
         self.keys.change(db, |database| database.put_large(key, found, record, hashing));
     }
@@ -250,7 +259,7 @@ impl Tables {
         (other, source, copied): (StrongDb, Key<'_>, Copied),
     ) {
         self.features.add(Feature::CopiedStrings);
-        let Some(found) = self.keys.find(other, source) else {
+        let Some(found) = self.find_hot(other, source) else {
             return self.delete(db, key, version);
         };
         let current = self.keys.record(other, found);
@@ -306,7 +315,7 @@ impl Tables {
         (offset, bytes): (usize, &[u8]),
         end: impl FnOnce(Option<u64>) -> Option<u64>,
     ) {
-        let found = self.keys.find(db, key);
+        let found = self.find_hot(db, key);
         let current = found.map(|found| self.keys.record(db, found));
         if current.is_some_and(|current| current.is_collection) {
             return self.skip(version);
@@ -331,6 +340,10 @@ impl Tables {
                 self.show_to_snapshots(db, key, found);
                 self.announce(db, key, patch.part.version);
                 self.keys.change(db, |database| database.patch(key, found, patch));
+                if let Some(balancer) = &mut self.balancer {
+                    let (at, database) = ((self.keys.slab_key(db), key), self.keys.database(db));
+                    balancer.on_stored(at, database, &database.encoded(found).record());
+                }
             }
             Some(_) | None => {
                 let old = current.and_then(|current| current.value).unwrap_or_default();
@@ -414,12 +427,13 @@ impl Tables {
                 UndoEntry::Patch(db, bytes) => {
                     let patch = Patch::decode(&bytes).expect("a patch was written there");
                     let key = self.keys.key(patch.part.key);
-                    self.patch(db, key, self.keys.find(db, key), &patch);
+                    let found = self.find_hot(db, key);
+                    self.patch(db, key, found, &patch);
                 }
                 UndoEntry::Edit(db, key, stamp, inverse) => {
                     let (key, steps) =
                         (self.keys.key(&key), Vec::from_iter(Steps(&inverse).iter()));
-                    let current = self.keys.edited(db, key).expect("it was edited");
+                    let current = self.edited(db, key).expect("it was edited");
                     let steps = steps.into_iter().rev().filter(|_| !planted(Mutant::EditNotUndone));
                     self.edit((db, key), current, stamp, (steps, 0));
                 }
@@ -448,13 +462,29 @@ impl Tables {
                     let record = Encoded::at_start_of(&bytes).record();
                     self.put(db, self.keys.key(record.key), &record);
                 }
+                UndoEntry::RestoreCold(db, cold) => {
+                    cold.read(|read| self.restore(db, read.record()))
+                }
             }
+            self.balance();
         }
         self.keys.on_undone(savepoint.version);
         self.estimates.undo(savepoint.version);
         (self.version, self.old_values.keeps_undo) = (savepoint.version, keeps_undo);
         if let Some(kept) = kept {
             self.indexes = kept;
+        }
+    }
+
+    /// Stores a record that was read from a page.
+    fn restore(&mut self, db: StrongDb, record: Record<'_>) {
+        let key = self.keys.key(record.key);
+        match Collection::packed(&record).filter(|_| portable_value(&record).is_none()) {
+            Some(Collection { head, elements }) => {
+                let stamp = (record.version, record.expires_at_ms);
+                self.put_tree((db, key), head, stamp, elements.to_tree());
+            }
+            None => _ = self.put(db, key, &record),
         }
     }
 
@@ -466,7 +496,7 @@ impl Tables {
         (other, source): (StrongDb, Key<'_>),
         version: Version,
     ) {
-        let large = self.keys.find(db, key).and_then(|found| self.keys.database(db).large(found));
+        let large = self.find_hot(db, key).and_then(|found| self.keys.database(db).large(found));
         let mut large = large.expect("it was moved there").clone();
         self.put(db, key, &Record { value: Some(&[]), ..large.record() });
         large.rename(source.bytes, version);
@@ -535,6 +565,18 @@ impl Tables {
         let OldValues { snapshots, garbage, .. } = &mut self.old_values;
         snapshots.remove(snapshot.0).end(&mut self.keys, garbage);
     }
+}
+
+/// Starts to read the cold records that some of `changes` need. `hashed` are the keys of the changes that have one.
+#[cold]
+fn hint_values(keys: &Keys, changes: &[Change<'_>], hashed: &[Key<'_>]) {
+    let all = changes.iter().filter(|change| change.key().is_some()).zip(hashed);
+    keys.hint(all.filter_map(|(change, key)| match change {
+        Change::Edit { db, .. } | Change::Expire { db, .. } | Change::Splice { db, .. } => {
+            Some((*db, *key))
+        }
+        _ => None,
+    }));
 }
 
 /// Prefetches the places of the edits among `changes`. `hashed` are the keys of the changes that have one.

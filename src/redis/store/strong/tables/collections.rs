@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::Tables;
 use crate::{
     key::Key,
-    sequence::{INVERTED_MAX, Sequence, Step, Steps, Tree},
+    sequence::{INVERTED_MAX, Step, Steps, Tree},
     strong::{
         change::{Base, StrongDb},
         collection::{CollectionHeader, Kind, PACKED_SIZE_MAX, Storage},
@@ -58,7 +58,7 @@ impl Tables {
         (base, stamp): (Base, Stamp),
         steps: Steps<'_>,
     ) {
-        let current = self.keys.edited(db, key).filter(|current| Base::of(current.stamp.0) == base);
+        let current = self.edited(db, key).filter(|current| Base::of(current.stamp.0) == base);
         match current.and_then(|current| Some((current, steps.effect_on(current.len)?))) {
             Some((current, effect)) => {
                 self.edit((db, key), current, stamp, (steps.iter(), effect.removed))
@@ -81,7 +81,7 @@ impl Tables {
             return self.edit_tree((db, key), (current, number), stamp, (steps, removed));
         }
         let Some((_, Storage::Packed(pack))) =
-            CollectionHeader::of(&self.keys.record(db, current.found))
+            CollectionHeader::of(&self.keys.database(db).encoded(current.found).record())
         else {
             unreachable!("a collection without a tree has a pack")
         };
@@ -114,12 +114,13 @@ impl Tables {
         let tree = &mut database.trees[number];
         let OldValues { undo, keeps_undo, garbage, .. } = &mut self.old_values;
         let (old, pruned, mut copy) = (tree.size() as u64, &mut garbage.pruned, None);
+        let before = self.balancer.is_some().then(|| (tree.hot_size(), tree.spared_size()));
         if *keeps_undo {
             let removes_many = removed > INVERTED_MAX && removed > current.len / COPIED_PART;
             undo.record_edit(db, (key.bytes, current.stamp), |inverse| {
                 let end = if removes_many { 0 } else { inverse.len() + INVERSE_SIZE_MAX };
                 for step in &mut steps {
-                    if inverse.len() >= end || !step.invert(Sequence::Tree(tree), inverse) {
+                    if inverse.len() >= end || !step.invert(tree, inverse) {
                         copy = Some((tree.clone(), step));
                         break;
                     }
@@ -145,6 +146,28 @@ impl Tables {
             current.head.value(Storage::Tree { number, size }, value);
             self.keys.put(db, key, Some(current.found), &record(key, stamp, value, true));
         }
+        if let Some(before) = before {
+            self.on_tree_edited((db, key, stamp.0), (current.head.kind, number), before);
+        }
+    }
+
+    /// Tells the balancer of an edit. The tree had the hot size `hot` and the spared size `spared` before it.
+    #[inline(never)]
+    fn on_tree_edited(
+        &mut self,
+        (db, key, version): (StrongDb, Key<'_>, Version),
+        (kind, number): (Kind, usize),
+        (hot, spared): (usize, usize),
+    ) {
+        let slab_key = self.keys.slab_key(db);
+        let tree = &mut self.keys.trees_mut(slab_key)[number];
+        tree.end_edit();
+        if let Some(balancer) = &mut self.balancer {
+            let growth = tree.hot_size().saturating_sub(hot);
+            balancer.on_edited((slab_key, key), version, (kind, number, tree), growth);
+        }
+        let now = tree.spared_size();
+        self.keys.on_tree_changed(slab_key, spared, now);
     }
 
     /// Applies a `Change::Deadline`.
@@ -169,7 +192,9 @@ impl Tables {
         (to, version): ((StrongDb, Key<'_>), Version),
         new_head: impl FnOnce(CollectionHeader) -> Option<CollectionHeader>,
     ) {
-        let current = self.keys.get(db, key).filter(|current| Base::of(current.version) == base);
+        let found = self.find_hot(db, self.keys.key(key));
+        let current = found.map(|found| self.keys.record(db, found));
+        let current = current.filter(|current| Base::of(current.version) == base);
         let source = current.and_then(|current| {
             let (head, storage) = CollectionHeader::of(&current)?;
             Some((new_head(head)?, storage, (version, current.expires_at_ms)))
@@ -196,6 +221,7 @@ impl Tables {
         tree: Tree,
     ) {
         let (value, size) = (&mut SmallVec::<[u8; 32]>::new(), tree.size() as u64);
+        self.keys.on_tree_changed(self.keys.slab_key(db), 0, tree.spared_size());
         let number = self.keys.trees_mut(self.keys.slab_key(db)).insert(tree);
         head.value(Storage::Tree { number, size }, value);
         self.put(db, key, &record(key, stamp, value, true));

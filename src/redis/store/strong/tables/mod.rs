@@ -5,6 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use super::{
     change::StrongDb,
+    cold::Balancer,
     estimates::Estimates,
     features::Features,
     indexes::{IndexLimits, Indexes},
@@ -18,6 +19,7 @@ use search::Cursors;
 
 mod apply;
 mod collections;
+mod spilling;
 
 #[derive(Clone, Debug)]
 pub struct Tables {
@@ -31,6 +33,8 @@ pub struct Tables {
     pub cursors: Cursors,
     /// Their contents change only in [`Tables::update_indexes`].
     pub indexes: Indexes,
+    /// `None` unless values may be spilled.
+    balancer: Option<Box<Balancer>>,
     /// The version of the last change.
     version: Version,
     /// A scratch tree in which small collections are edited.
@@ -57,6 +61,7 @@ impl Tables {
             estimates: Estimates::default(),
             cursors: Cursors::default(),
             indexes: Indexes::default(),
+            balancer: None,
             version: Version::NONE,
             scratch: Tree::default(),
             skipped: 0,
@@ -97,7 +102,8 @@ impl Tables {
         self.keys.change_bound(db, key, current).min(self.version)
     }
 
-    /// Returns the bytes that the keys, the libraries and the search indexes count against the memory limit.
+    /// Returns the bytes that the keys, the libraries and the search indexes count against the memory limit, hot or
+    /// cold.
     #[inline(always)]
     #[must_use]
     pub const fn memory(&self) -> u64 {

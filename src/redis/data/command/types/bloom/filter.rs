@@ -249,7 +249,10 @@ impl ItemHash {
 #[cfg(test)]
 mod tests {
     use super::{super::header::Parameters, *};
-    use store::sequence::{Pruned, Tree};
+    use store::{
+        sequence::{Pruned, Tree},
+        spill::Reader,
+    };
 
     fn empty(capacity: u64) -> Filter {
         Filter::new(
@@ -265,7 +268,8 @@ mod tests {
     fn adding_to_a_large_filter_logs_little() {
         let mut tree = Tree::default();
         apply(&empty(1_000_000).edit(), &mut tree);
-        let stored = Sequence::Tree(&tree);
+        let reader = &Reader::default();
+        let stored = Sequence::Tree(&tree, reader);
         let mut filter = Filter::open(stored).expect("it is whole");
         assert!(filter.edit().is_empty());
         assert_eq!(filter.add(stored, b"item"), Addition::Added);
@@ -280,12 +284,17 @@ mod tests {
             filter.add(Sequence::default(), item);
         }
         for step in filter.edit().steps().iter() {
-            assert!(Filter::open(Sequence::Tree(&tree)).is_none());
+            assert!(Filter::open(Sequence::Tree(&tree, &Reader::default())).is_none());
             step.apply(&mut tree, &mut Pruned::default());
         }
-        let opened = Filter::open(Sequence::Tree(&tree)).expect("it is whole");
+        let reader = &Reader::default();
+        let opened = Filter::open(Sequence::Tree(&tree, reader)).expect("it is whole");
         assert_eq!(opened.header, filter.header);
-        assert!(items.iter().all(|item| opened.contains(Sequence::Tree(&tree), item)));
+        assert!(
+            items
+                .iter()
+                .all(|item| opened.contains(Sequence::Tree(&tree, &Reader::default()), item))
+        );
     }
 
     #[test]

@@ -52,13 +52,20 @@ fn search(
     tx: &mut Tx<'_>,
     (key, wanted): (Key<'_>, &[u8]),
     (is_backwards, count_max): (bool, usize),
-    (skipped, count): (usize, usize),
+    (mut skipped, count): (usize, usize),
 ) -> Vec<usize> {
-    let (mut all, mut compared) = (again(tx, key).iter().enumerate(), 0);
-    let each = std::iter::from_fn(|| if is_backwards { all.next_back() } else { all.next() });
-    let equal =
-        each.take(count_max).inspect(|_| compared += 1).filter(|(_, element)| *element == wanted);
-    let found: Vec<_> = equal.map(|(rank, _)| rank).skip(skipped).take(count).collect();
+    let (all, mut found, mut compared) = (again(tx, key), Vec::new(), 0);
+    let some =
+        if is_backwards { all.len().saturating_sub(count_max)..all.len() } else { 0..count_max };
+    all.walk(some, is_backwards, |rank, element| {
+        compared += 1;
+        if element == wanted && skipped == 0 {
+            found.push(rank);
+        } else if element == wanted {
+            skipped -= 1;
+        }
+        found.len() < count
+    });
     // Each comparison costs about as much as reading a few bytes of a string.
     tx.outcome.charge(0, compared * 16);
     found

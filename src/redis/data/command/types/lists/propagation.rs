@@ -75,7 +75,7 @@ fn insert(
     let (side, pivot) =
         [("AFTER", at - 1), ("BEFORE", at)].into_iter().find_map(|(side, rank)| {
             let pivot = before.get(rank)?;
-            before.range(0..rank).all(|other| other != pivot).then_some((side, pivot))
+            before.walk(0..rank, false, |_, other| other != pivot).then_some((side, pivot))
         })?;
     commands.command(&[b"LINSERT", key, side.as_bytes(), pivot, element]);
     Some(())
@@ -89,16 +89,20 @@ fn remove(
     commands: &mut Commands<'_>,
 ) -> Option<()> {
     let (first, last) = (diff.removed().next()?.start, diff.removed().last()?.end);
-    let (value, removed) =
-        (before.get(first)?, diff.removed().flat_map(|ranks| before.range(ranks)));
-    if diff.added().next().is_some() || removed.clone().any(|element| element != value) {
+    let value = before.get(first)?;
+    let has_only_value = |ranks| before.walk(ranks, false, |_, element| element == value);
+    if diff.added().next().is_some() || !diff.removed().all(has_only_value) {
         return None;
     }
-    let count = removed.count();
+    let count: usize = diff.removed().map(|ranks| ranks.len()).sum();
     let mut scans = [(0..last, count as i64), (first..before.len(), -(count as i64))];
     scans.sort_unstable_by_key(|(ranks, _)| ranks.len());
     let (_, count) = scans.into_iter().find(|(ranks, _)| {
-        before.range(ranks.clone()).filter(|element| *element == value).count() == count
+        let mut found = 0;
+        before.walk(ranks.clone(), false, |_, element| {
+            found += usize::from(element == value);
+            found <= count
+        })
     })?;
     commands.begin(&[b"LREM", key], 2).number(count).word(value);
     Some(())

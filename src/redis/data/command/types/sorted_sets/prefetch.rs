@@ -9,7 +9,10 @@ use crate::{
         spec::Spec,
         types::{hashed::PREFETCHED_SIZE_MAX, words::word},
     },
-    store::sequence::{Prefetch, Sequence, Tree},
+    store::{
+        sequence::{Prefetch, Sequence, Tree},
+        spill::Reader,
+    },
 };
 use base::proto::Args;
 
@@ -20,7 +23,8 @@ pub(in crate::command::types) fn prefetch<'t>(
     popped: &mut usize,
     prefetch: &mut Prefetch<'t>,
 ) {
-    let set = SortedSet { all: Sequence::Tree(tree), seed: Some(seed) };
+    let reader = &Reader::default();
+    let set = SortedSet { all: Sequence::Tree(tree, reader), seed: Some(seed) };
     let member = match called.name {
         "zadd" | "zincrby" => word(args, args.len() - 1),
         "zmscore" | "zrank" | "zrem" | "zrevrank" | "zscore" => word(args, 2),

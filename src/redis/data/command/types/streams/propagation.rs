@@ -162,7 +162,10 @@ fn remove_entries(
             trimmed = end - first;
             commands.begin(&[b"XTRIM", key, b"MAXLEN"], 1).number(len - trimmed);
         } else {
-            ids.extend(stream.all.range(start.max(first)..end).map(|entry| Reader(entry).id()));
+            stream.all.walk(start.max(first)..end, false, |_, entry| {
+                ids.push(Reader(entry).id());
+                true
+            });
         }
     }
     commands.for_all(&[b"XDEL", key], (&ids, 1), |commands, id| _ = write_id(*id, commands));

@@ -93,13 +93,13 @@ impl<'a> References<'a> {
         let pending_of = |group| self.stream.pending_in(group, None, ids.clone()).peekable();
         let mut lists = Vec::from_iter(self.groups().map(pending_of));
         let delivered = self.groups().map(|group| group.last_id).min();
-        for (rank, entry) in ranks.clone().zip(self.stream.all.range(ranks)) {
+        self.stream.all.walk(ranks, false, |rank, entry| {
             let id = Reader(entry).id();
             if found == count_max
                 || id > delivered.unwrap_or(Id::MAX)
                 || meter.spend(1 + lists.len()).is_err()
             {
-                break;
+                return false;
             }
 
             let is_pending = lists.iter_mut().any(|list| {
@@ -107,14 +107,15 @@ impl<'a> References<'a> {
                 list.peek().is_some_and(|pending| pending.id == id)
             });
             if is_pending {
-                continue;
+                return true;
             }
             found += 1;
             match runs.last_mut() {
                 Some(run) if run.end == rank => run.end += 1,
                 _ => runs.push(rank..rank + 1),
             }
-        }
+            true
+        });
         runs
     }
 

@@ -182,8 +182,9 @@ mod tests {
         for stream in [Whole::default(), sample()] {
             let ((head, edit), mut tree) = (build(&stream).unwrap(), Tree::default());
             edit.steps().iter().for_each(|step| step.apply(&mut tree, &mut Default::default()));
-            assert!(Sequence::Tree(&tree).iter().is_sorted());
-            assert!(whole(Collection { head, elements: Sequence::Tree(&tree) }) == stream);
+            let reader = &Default::default();
+            assert!(Sequence::Tree(&tree, reader).iter().is_sorted());
+            assert!(whole(Collection { head, elements: Sequence::Tree(&tree, reader) }) == stream);
         }
     }
 
@@ -204,7 +205,8 @@ mod tests {
         // The metadata and one shape come before the group.
         edit.replace(2, &[&Group::key(b""), &without_mark]);
         edit.steps().iter().for_each(|step| step.apply(&mut tree, &mut Default::default()));
-        let read = whole(Collection { head, elements: Sequence::Tree(&tree) });
+        let reader = &Default::default();
+        let read = whole(Collection { head, elements: Sequence::Tree(&tree, reader) });
         assert_eq!(read.groups[0].entries_read, Some(5));
     }
 

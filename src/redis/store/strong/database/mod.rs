@@ -4,6 +4,7 @@ use slab::Slab;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
+    cold::{RecordPages, is_stub},
     collection::{
         Collection, CollectionHeader, Storage, has_deadline, is_stream, set_tree_size, stored_size,
         tree_of,
@@ -21,6 +22,7 @@ use crate::{
     large::Large,
     occupancy::Occupancy,
     sequence::{Pack, Sequence, Tree},
+    spill::Reader,
     table::{RECORD_COST, Table},
 };
 use base::{
@@ -28,6 +30,10 @@ use base::{
     record::{Encoded, Record, Version},
 };
 use prefetch_index::prefetch_index;
+
+mod cold;
+
+pub(super) use cold::ColdCounts;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Database {
@@ -37,7 +43,9 @@ pub(super) struct Database {
     arena: Arena,
     /// The trees of large collections. Each belongs to exactly one record.
     pub(super) trees: Slab<Tree>,
+    pub(super) pages: RecordPages,
     pub(super) counts: Counts,
+    pub(super) cold: ColdCounts,
     /// An upper bound on the versions of all records that this database holds or has held.
     pub(super) newest: Version,
     expiry: ExpiryBounds,
@@ -79,6 +87,15 @@ pub struct Totals {
     pub keys: u64,
     pub stored_bytes: u64,
     pub resident_bytes: u64,
+}
+
+/// What the digest of a key covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Coverage {
+    /// Its header and the size of its value, which are known without a read of the scratch file.
+    Headers,
+    /// Its value too.
+    Values,
 }
 
 /// The location of a key's record. Valid only until the next change.
@@ -167,20 +184,24 @@ impl Database {
         self.arena.get(found.handle)
     }
 
-    /// Returns the collection that a record holds, or `None` for a string.
+    /// Returns the collection that a record holds, or `None` for a string or a stub.
     #[inline(always)]
-    pub(super) fn collection<'a>(&'a self, record: &Record<'a>) -> Option<Collection<'a>> {
+    pub(super) fn collection<'a>(
+        &'a self,
+        record: &Record<'a>,
+        reader: &'a Reader,
+    ) -> Option<Collection<'a>> {
         let (head, form) = CollectionHeader::of(record)?;
         let elements = match form {
             Storage::Packed(pack) => Sequence::Packed(Pack::of(pack)),
-            Storage::Tree { number, .. } => Sequence::Tree(&self.trees[number]),
+            Storage::Tree { number, .. } => Sequence::Tree(&self.trees[number], reader),
         };
         Some(Collection { head, elements })
     }
 
     /// Returns the number of bytes that [`Database::digest`] would hash.
     pub(super) fn digest_cost(&self, current: Encoded<'_>, elements_max: usize) -> usize {
-        match self.collection(&current.record()) {
+        match self.collection(&current.record(), &Reader::default()) {
             Some(Collection { elements, .. }) => {
                 elements.range(0..elements_max).map(<[u8]>::len).sum()
             }
@@ -191,8 +212,10 @@ impl Database {
     /// Returns the digest of a record, which is the same whether a collection is packed or a tree. For a collection it
     /// covers the size and at most `elements_max` elements.
     pub(super) fn digest(&self, current: Encoded<'_>, seed: u64, elements_max: usize) -> u128 {
+        let reader = &Reader::default();
+        let current = self.with_value(current, reader);
         let record = current.record();
-        let Some(Collection { head, elements }) = self.collection(&record) else {
+        let Some(Collection { head, elements }) = self.collection(&record, reader) else {
             return xxh3_128_with_seed(current.bytes(), seed);
         };
         let numbers = [
@@ -204,14 +227,30 @@ impl Database {
         ];
         let first = xxh3_64(numbers.map(u64::to_le_bytes).as_flattened())
             ^ head.deadline.map_or(0, |deadline| deadline.get());
-        let add = |sum, element: &[u8]| xxh3_128_with_seed(element, sum as u64);
-        elements
-            .range(0..elements_max)
-            .fold(xxh3_128_with_seed(current.version_and_key(), first), add)
+        let mut sum = xxh3_128_with_seed(current.version_and_key(), first);
+        elements.walk(0..elements_max, false, |_, element| {
+            sum = xxh3_128_with_seed(element, sum as u64);
+            true
+        });
+        sum
     }
 
+    /// Returns the digest of a record's [header](Coverage::Headers).
+    pub(super) fn header_digest(current: Encoded<'_>) -> u128 {
+        let header = KeyHeader::of(current.record());
+        let numbers = [
+            header.kind().map_or(0, |kind| kind as u64),
+            header.expires_at_ms().unwrap_or(0),
+            header.deadline().unwrap_or(0),
+            header.value_size() as u64,
+        ];
+        let seed = xxh3_64(numbers.map(u64::to_le_bytes).as_flattened());
+        xxh3_128_with_seed(current.version_and_key(), seed)
+    }
+
+    /// Returns a record that has an allocation of its own, unless it is a stub with a long key.
     pub(super) fn large(&self, found: Found) -> Option<&Large> {
-        self.arena.large(found.handle)
+        self.arena.large(found.handle).filter(|large| !is_stub(&large.record()))
     }
 
     /// Returns a tree or a large record without copying it, and `None` for any other record.
@@ -473,6 +512,7 @@ impl Database {
 
     pub(super) fn discard(self, garbage: &mut Garbage) {
         garbage.add_trees(self.trees);
+        garbage.add_pages(self.pages.into_pages());
         garbage.add(self.slots.into_iter().filter(|table| table.len() > 0), self.arena);
     }
 
@@ -490,5 +530,6 @@ impl Database {
         assert_eq!((self.counts, self.arena.len() as u64), (counts, counts.keys));
         let trees = self.records().filter_map(|current| tree_of(&current.record()));
         assert_eq!(trees.inspect(|number| self.trees[*number].check()).count(), self.trees.len());
+        self.check_cold();
     }
 }

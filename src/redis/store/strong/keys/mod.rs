@@ -3,14 +3,18 @@
 //!
 //! A database number is *bound* to a `Database`, so that a flush or swap takes constant time. A flushed `Database`
 //! stays until undo and all snapshots have released it.
+//!
+//! A lookup of a cold value borrows its page from [`Keys::reader`], which keeps it until the next command or turn.
+//! Whoever reads many keys takes their headers, or passes a reader of its own for each.
 
 use arrayvec::ArrayVec;
 use slab::Slab;
 
 use super::{
     change::StrongDb,
-    collection::{Collection, CollectionHeader, Storage},
-    database::{Counts, Database, EXPIRED_COST, Found, Totals},
+    cold::Stub,
+    collection::{Collection, CollectionHeader, Kind, Storage},
+    database::{ColdCounts, Counts, Coverage, Database, EXPIRED_COST, Found, Totals},
     deletions::Deletions,
     header::KeyHeader,
     quiet::QuietEdits,
@@ -21,16 +25,19 @@ use crate::{
     garbage::Garbage,
     key::{Key, PREFETCH_MAX},
     sequence::{Pack, Prefetch, Sequence, Tree},
+    spill::Reader,
     table::Table,
 };
 use base::{
     buffer::Shared,
     probe::{Mutant, planted},
     record::{
-        Db, Encoded, Record, Version,
+        Db, Record, Version,
         fields::{Body, Fields},
     },
 };
+
+mod cold;
 
 #[derive(Clone, Debug)]
 pub struct Keys {
@@ -38,6 +45,8 @@ pub struct Keys {
     bindings: [Binding; StrongDb::STORED_COUNT],
     /// The sums over all bound databases.
     totals: Totals,
+    cold: ColdCounts,
+    reads: cold::ColdReads,
     pub(super) deletions: Deletions,
     quiet_edits: QuietEdits,
     slots: u32,
@@ -118,8 +127,8 @@ impl Keys {
             slab_key: databases.insert(Database::new()),
             ..Binding::default()
         });
-        let (totals, deletions, quiet_edits) = Default::default();
-        Self { databases, bindings, totals, deletions, quiet_edits, slots, seed }
+        let (totals, cold, reads, deletions, quiet_edits) = Default::default();
+        Self { databases, bindings, totals, cold, reads, deletions, quiet_edits, slots, seed }
     }
 
     #[must_use]
@@ -142,13 +151,24 @@ impl Keys {
     #[inline(always)]
     #[must_use]
     pub fn record(&self, db: StrongDb, found: Found) -> Record<'_> {
-        self.database(db).encoded(found).record()
+        self.with_value(db, self.database(db).encoded(found))
+    }
+
+    /// Returns the type and the record at `found`. That of a collection has an empty value, and is not read.
+    #[inline(always)]
+    #[must_use]
+    pub fn string(&self, db: StrongDb, found: Found) -> (Option<Kind>, Record<'_>) {
+        let stored = self.database(db).encoded(found);
+        match Kind::of(&stored.record()) {
+            None => (None, self.with_value(db, stored)),
+            kind => (kind, Record { value: Some(&[]), ..stored.record() }),
+        }
     }
 
     #[inline(always)]
     #[must_use]
     pub fn header(&self, db: StrongDb, found: Found) -> KeyHeader<'_> {
-        KeyHeader::of(self.record(db, found))
+        KeyHeader::of(self.database(db).encoded(found).record())
     }
 
     /// Like [`Keys::find`], but also returns the header.
@@ -156,6 +176,12 @@ impl Keys {
     pub fn find_header(&self, db: StrongDb, key: Key<'_>) -> Option<(Found, KeyHeader<'_>)> {
         let (found, current) = self.database(db).find_encoded(key)?;
         Some((found, KeyHeader::of(current.record())))
+    }
+
+    /// The header of a key, expired or not.
+    #[must_use]
+    pub fn header_of(&self, db: StrongDb, key: &[u8]) -> Option<KeyHeader<'_>> {
+        self.find_header(db, self.key(key)).map(|(_, header)| header)
     }
 
     /// The record of a key, expired or not.
@@ -166,7 +192,7 @@ impl Keys {
 
     #[inline(always)]
     pub fn record_of(&self, db: StrongDb, key: Key<'_>) -> Option<Record<'_>> {
-        self.database(db).find_encoded(key).map(|(_, current)| current.record())
+        self.database(db).find_encoded(key).map(|(_, current)| self.with_value(db, current))
     }
 
     /// Returns the collection at `found`, or `None` for a string.
@@ -174,19 +200,39 @@ impl Keys {
     #[must_use]
     pub fn collection(&self, db: StrongDb, found: Found) -> Option<Collection<'_>> {
         let database = self.database(db);
-        database.collection(&database.encoded(found).record())
+        let collection = database.collection(&database.encoded(found).record(), self.reader());
+        collection.or_else(|| self.cold_collection(db, found))
+    }
+
+    #[cold]
+    fn cold_collection(&self, db: StrongDb, found: Found) -> Option<Collection<'_>> {
+        self.header(db, found).kind().and_then(|_| Collection::packed(&self.record(db, found)))
     }
 
     /// Returns the collection of a key, expired or not.
     #[must_use]
     pub fn collection_of(&self, db: StrongDb, key: &[u8]) -> Option<Collection<'_>> {
-        self.database(db).collection(&self.get(db, key)?)
+        self.collection(db, self.find(db, self.key(key))?)
     }
 
     /// Returns a key with all that it holds. `record` is the key's current record.
     #[must_use]
     pub fn whole<'a>(&'a self, db: StrongDb, record: Record<'a>) -> WholeKey<'a> {
-        WholeKey { db, record, collection: self.database(db).collection(&record) }
+        WholeKey { db, record, collection: self.database(db).collection(&record, self.reader()) }
+    }
+
+    /// Looks up a key with all that it holds, expired or not. `reader` keeps the pages of a cold value.
+    #[inline]
+    #[must_use]
+    pub fn read<'a>(
+        &'a self,
+        db: StrongDb,
+        key: Key<'_>,
+        reader: &'a Reader,
+    ) -> Option<WholeKey<'a>> {
+        let database = self.database(db);
+        let record = database.with_value(database.find_encoded(key)?.1, reader).record();
+        Some(WholeKey { db, record, collection: database.collection(&record, reader) })
     }
 
     /// Returns a key with all that it holds, as it is now.
@@ -194,7 +240,10 @@ impl Keys {
     pub fn shared_key(&self, db: StrongDb, key: &[u8]) -> Option<SharedKey> {
         let database = self.database(db);
         let (found, current) = database.find_encoded(self.key(key))?;
-        Some(SharedKey::new(db, current, database.share(found)))
+        Some(match Stub::of(&current.record()) {
+            Some(stub) => SharedKey::of_page(db, database.borrow(stub, &Reader::default())),
+            None => SharedKey::new(db, current, database.share(found)),
+        })
     }
 
     /// Whether the record at `found` has an allocation of its own.
@@ -208,9 +257,9 @@ impl Keys {
         self.database(db).large(found)?.share_value()
     }
 
-    /// Looks up a collection for an edit. Returns `None` if the key is absent or holds a string.
+    /// Looks up a collection for an edit. Returns `None` if the key is absent, or has a string or a stub.
     #[inline(always)]
-    pub fn edited(&self, db: StrongDb, key: Key<'_>) -> Option<EditTarget> {
+    pub(super) fn edited(&self, db: StrongDb, key: Key<'_>) -> Option<EditTarget> {
         let database = self.database(db);
         let (found, current) = database.find_encoded(key)?;
         let current = current.record();
@@ -323,7 +372,7 @@ impl Keys {
         cursor: PageCursor,
         mut visit: impl FnMut(KeyHeader<'_>) -> bool,
     ) -> Option<PageCursor> {
-        self.page_records(db, slot, cursor, |record| visit(KeyHeader::of(record)))
+        self.database(db).page(slot, cursor, |current| visit(KeyHeader::of(current.record())))
     }
 
     /// Like [`Keys::page`], for a reader of values.
@@ -334,7 +383,9 @@ impl Keys {
         cursor: PageCursor,
         mut visit: impl FnMut(Record<'_>) -> bool,
     ) -> Option<PageCursor> {
-        self.database(db).page(slot, cursor, |current| visit(current.record()))
+        let database = self.database(db);
+        database
+            .page(slot, cursor, |it| visit(database.with_value(it, &Reader::default()).record()))
     }
 
     /// All records, including the staged ones, in no particular order.
@@ -343,13 +394,27 @@ impl Keys {
     }
 
     pub fn records_of(&self, db: StrongDb) -> impl Iterator<Item = Record<'_>> {
-        self.database(db).records().map(Encoded::record)
+        self.database(db).records().map(move |current| self.with_value(db, current))
+    }
+
+    /// Like [`Keys::records`], without the values.
+    pub fn headers(&self) -> impl Iterator<Item = (StrongDb, KeyHeader<'_>)> {
+        StrongDb::all_stored().flat_map(|db| self.headers_of(db).map(move |header| (db, header)))
+    }
+
+    pub fn headers_of(&self, db: StrongDb) -> impl Iterator<Item = KeyHeader<'_>> {
+        self.database(db).records().map(|current| KeyHeader::of(current.record()))
     }
 
     /// Returns the digest of one slot, or `None` if that would cost more than `size_max` bytes of hashing. Also returns
     /// the cost so far, in bytes.
     #[must_use]
-    pub fn digest_of(&self, db: StrongDb, slot: u32, size_max: usize) -> (Option<u128>, usize) {
+    pub fn digest_of(
+        &self,
+        (db, slot): (StrongDb, u32),
+        coverage: Coverage,
+        size_max: usize,
+    ) -> (Option<u128>, usize) {
         /// The cost of a cache miss, in bytes that could be hashed in that time.
         const MISS_COST: usize = 256;
         /// Maximum number of elements that are hashed per collection. The collection's size reveals most differences in
@@ -360,12 +425,19 @@ impl Keys {
         }
         let (database, mut sum, mut size) = (self.database(db), Some(0_u128), 0);
         database.page(slot, PageCursor::default(), |current| {
-            let cost = MISS_COST + database.digest_cost(current, ELEMENTS_MAX);
+            let cost = match coverage {
+                Coverage::Headers => MISS_COST,
+                Coverage::Values => MISS_COST + database.digest_cost(current, ELEMENTS_MAX),
+            };
             if size + cost > size_max {
                 sum = None;
                 return false;
             }
-            sum = sum.map(|sum| sum.wrapping_add(database.digest(current, 0, ELEMENTS_MAX)));
+            let digest = match coverage {
+                Coverage::Headers => Database::header_digest(current),
+                Coverage::Values => database.digest(current, 0, ELEMENTS_MAX),
+            };
+            sum = sum.map(|sum| sum.wrapping_add(digest));
             size += cost;
             true
         });
@@ -384,6 +456,9 @@ impl Keys {
         let mut totals = Totals::default();
         StrongDb::all_stored().for_each(|db| totals.add(&self.counts(db)));
         assert_eq!(self.totals, totals);
+        let mut cold = ColdCounts::default();
+        StrongDb::all_stored().for_each(|db| cold.follow(<_>::default(), self.database(db).cold));
+        assert_eq!(self.cold, cold);
         let has_flushed = self.databases.len() != StrongDb::STORED_COUNT;
         assert!(may_have_flushed || !has_flushed, "a flushed database is kept");
     }
@@ -476,6 +551,7 @@ impl Keys {
         let old = std::mem::replace(&mut self.bindings[db.index()], binding);
         self.totals.subtract(&self.databases[old.slab_key].counts);
         self.totals.add(&self.databases[binding.slab_key].counts);
+        self.cold.follow(self.databases[old.slab_key].cold, self.databases[binding.slab_key].cold);
         old
     }
 

@@ -1,0 +1,73 @@
+//! A scratch file in memory, for tests.
+
+use std::{
+    io,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use super::file::Scratch;
+
+/// Each read counts as this long.
+const READ_NANOS: u64 = 100_000;
+
+#[derive(Debug, Default)]
+pub struct MemoryScratch(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    bytes: Vec<u8>,
+    size_max: Option<usize>,
+    reads: u64,
+    hints: u64,
+}
+
+impl MemoryScratch {
+    /// Makes the writes fail that end beyond `size_max`.
+    pub fn set_size_max(&self, size_max: usize) {
+        self.state().size_max = Some(size_max);
+    }
+
+    /// Returns the number of bytes that were hinted.
+    #[must_use]
+    pub fn hinted(&self) -> u64 {
+        self.state().hints
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Scratch for MemoryScratch {
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let (mut state, end) = (self.state(), offset as usize + bytes.len());
+        if state.size_max.is_some_and(|size_max| end > size_max) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        if state.bytes.len() < end {
+            state.bytes.resize(end, 0);
+        }
+        state.bytes[offset as usize..end].copy_from_slice(bytes);
+        Ok(())
+    }
+
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+        let mut state = self.state();
+        state.reads += 1;
+        let written = state.bytes.get(offset as usize..offset as usize + bytes.len());
+        bytes.copy_from_slice(written.ok_or(io::ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+
+    fn hint(&self, _: u64, size: usize) {
+        self.state().hints += size as u64;
+    }
+
+    fn waited_nanos(&self) -> u64 {
+        self.state().reads * READ_NANOS
+    }
+
+    fn fail(&self, problem: &str) -> ! {
+        panic!("{problem}")
+    }
+}

@@ -1,0 +1,291 @@
+//! Chooses what is spilled while the hot bytes exceed their limit. In this order:
+//!
+//! 1. The middle of lists and streams that are being changed. They are read in order, which costs least.
+//! 2. The keys that were written longest ago, except those of the latest writes.
+//! 3. Other large trees that are being changed, and only well above the limit: each change would read a random leaf.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{
+    pages::{RECORDS_MAX, records_in},
+    stub::Stub,
+    write_order::{Write, WriteOrder},
+};
+use crate::{
+    key::Key,
+    sequence::{Spilling, Tree},
+    spill::SpillFile,
+    strong::{
+        collection::{CollectionHeader, Kind, Storage, has_deadline, tree_of},
+        database::{Database, Found},
+        keys::Keys,
+    },
+};
+use base::record::{Record, Version};
+
+/// The latest writes stay hot up to the limit divided by this, so that a node whose keys alone exceed the limit does
+/// not spill each value between two commands.
+const RECENT_PART: u64 = 8;
+/// The third kind is spilled once the limit is exceeded by itself divided by this.
+const TOLERATED_PART: u64 = 2;
+/// The queue of writes may have this many times the entries that are not stale. For each new one beyond that, as many
+/// old ones are dropped or moved to its end.
+const STALE_FACTOR: u64 = 2;
+/// A queue up to this length is left as it is.
+const SHORT_LEN_MAX: u64 = 256;
+
+#[derive(Clone, Debug)]
+pub(in crate::strong) struct Balancer {
+    pub(in crate::strong) file: Arc<SpillFile>,
+    hot_max: u64,
+    order: WriteOrder,
+    /// Number of writes since the queue was last shortened.
+    new_writes: u64,
+    /// The trees of the first and of the third kind, as (slab key of the database, number of the tree). A tree may have
+    /// been deleted or replaced since, which does no harm.
+    busy: [BTreeSet<(usize, usize)>; 2],
+    /// The hot bytes at the end of the last round.
+    last_hot: u64,
+    /// Whether the file has refused a write since the limit was last set.
+    is_resting: bool,
+}
+
+/// The state of the tables besides their keys.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::strong) struct Round {
+    /// The bytes that count besides the keys.
+    pub(in crate::strong) others: u64,
+    pub(in crate::strong) has_snapshot: bool,
+}
+
+/// What a step has achieved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    Made,
+    NothingLeft,
+    Refused,
+}
+
+impl Balancer {
+    /// Starts with the values that `keys` already hold.
+    pub(in crate::strong) fn new(file: Arc<SpillFile>, keys: &Keys) -> Self {
+        let (order, busy) = Default::default();
+        let (hot_max, last_hot) = (u64::MAX, 0);
+        let mut new =
+            Self { file, hot_max, order, new_writes: 0, busy, last_hot, is_resting: false };
+        for (slab_key, database) in keys.all_held() {
+            for record in database.records().map(|encoded| encoded.record()) {
+                new.on_stored((slab_key, keys.key(record.key)), database, &record);
+            }
+        }
+        new
+    }
+
+    pub(in crate::strong) fn set_hot_max(&mut self, hot_max: u64, hot: u64) {
+        (self.hot_max, self.is_resting) = (hot_max, false);
+        if hot <= hot_max {
+            self.file.forget_failure();
+        }
+    }
+
+    pub(in crate::strong) const fn memory(&self) -> u64 {
+        self.order.memory()
+    }
+
+    /// Notes a record that has been written or loaded.
+    pub(in crate::strong) fn on_stored(
+        &mut self,
+        at: (usize, Key<'_>),
+        database: &Database,
+        record: &Record<'_>,
+    ) {
+        let (sizes, size) = (self.file.sizes, record.value.map_or(0, <[u8]>::len));
+        if let Some((head, Storage::Tree { number, .. })) = CollectionHeader::of(record) {
+            let tree = &database.trees[number];
+            self.on_edited(at, record.version, (head.kind, number, tree), tree.hot_size());
+        } else if (sizes.value_size_min..=sizes.value_size_max).contains(&size)
+            && !has_deadline(record)
+        {
+            self.push(Write::new(at, record.version, size));
+        }
+    }
+
+    /// Notes the edit of a tree, by which `growth` bytes have become hot.
+    pub(in crate::strong) fn on_edited(
+        &mut self,
+        at: (usize, Key<'_>),
+        version: Version,
+        (kind, number, tree): (Kind, usize, &Tree),
+        growth: usize,
+    ) {
+        let sizes = self.file.sizes;
+        if tree.hot_size() >= sizes.value_size_min {
+            self.push(Write::new(at, version, growth.max(sizes.value_size_min)));
+        }
+        if tree.hot_size() > sizes.tree_hot_max {
+            let is_read_in_order = matches!(kind, Kind::List | Kind::Stream);
+            self.busy[usize::from(!is_read_in_order)].insert((at.0, number));
+        }
+    }
+
+    fn push(&mut self, write: Write) {
+        self.order.push(write);
+        self.new_writes += 1;
+    }
+
+    /// Spills as much as has become hot since the last round, and a batch more, while the hot bytes exceed their limit
+    /// (D3). Returns whether another round would spill more.
+    pub(in crate::strong) fn run(&mut self, keys: &mut Keys, round: Round) -> bool {
+        if self.new_writes > 0 {
+            self.drop_stale(keys);
+        }
+        let hot = |own: &Self, keys: &Keys| keys.hot_bytes() + round.others + own.memory();
+        let batch = self.file.sizes.batch_size as u64;
+        let goal = self.last_hot.min(hot(self, keys)).saturating_sub(batch).max(self.hot_max);
+        let mut progress = if self.is_resting { Progress::Refused } else { Progress::Made };
+        while progress == Progress::Made && hot(self, keys) > goal {
+            let is_far_above = hot(self, keys) - self.hot_max > self.hot_max / TOLERATED_PART;
+            progress = self.spill_busy(0, keys, round.has_snapshot && !is_far_above);
+            if progress == Progress::NothingLeft {
+                progress = self.spill_oldest(keys, self.hot_max / RECENT_PART);
+            }
+            if progress == Progress::NothingLeft && is_far_above {
+                progress = self.spill_busy(1, keys, false);
+            }
+        }
+        (self.last_hot, self.is_resting) = (hot(self, keys), progress == Progress::Refused);
+        progress == Progress::Made && self.last_hot > self.hot_max
+    }
+
+    /// Keeps the queue in proportion to the hot values, however often keys are overwritten.
+    fn drop_stale(&mut self, keys: &mut Keys) {
+        let excess = |order: &WriteOrder, keys: &Keys, factor: u64| {
+            let len = order.len() as u64;
+            len > factor * SHORT_LEN_MAX
+                && (len > factor * keys.hot_keys() || order.size() > factor * keys.hot_bytes())
+        };
+        for _ in 0..STALE_FACTOR * std::mem::take(&mut self.new_writes) {
+            if !excess(&self.order, keys, STALE_FACTOR) {
+                return;
+            }
+            // Each undo adds an entry with the old version. Those become stale only when their key is cold.
+            if excess(&self.order, keys, 2 * STALE_FACTOR) && !self.is_resting {
+                self.is_resting = self.spill_oldest(keys, 0) == Progress::Refused;
+            } else if let Some(write) = self.order.pop()
+                && find(keys, write).is_some()
+            {
+                self.order.push(write);
+            }
+        }
+    }
+
+    /// Spills some leaves of a tree in `busy[kind]`.
+    fn spill_busy(&mut self, kind: usize, keys: &mut Keys, skips_shared: bool) -> Progress {
+        while let Some(&(slab_key, number)) = self.busy[kind].first() {
+            let tree = keys.try_held(slab_key).and_then(|database| database.trees.get(number));
+            if tree.is_some_and(|tree| tree.hot_size() > self.file.sizes.tree_hot_max) {
+                let how = Spilling { file: &self.file, skips_shared };
+                match keys.spill_tree(slab_key, number, how) {
+                    None => return Progress::Refused,
+                    Some(0) => {}
+                    Some(_) => return Progress::Made,
+                }
+            }
+            self.busy[kind].pop_first();
+        }
+        Progress::NothingLeft
+    }
+
+    /// Spills a page of the oldest records, or some leaves if the oldest key is a larger tree. The latest writes stay,
+    /// up to `kept` bytes.
+    fn spill_oldest(&mut self, keys: &mut Keys, kept: u64) -> Progress {
+        let (sizes, mut page, mut writes) = (self.file.sizes, Vec::new(), Vec::new());
+        let mut stale = 0;
+        while writes.len() < RECORDS_MAX
+            && stale < sizes.batch_size / size_of::<Write>()
+            && let Some(write) = self.order.front()
+            && self.order.size() - u64::from(write.size) >= kept
+        {
+            let Some((slab_key, found)) = find(keys, write) else {
+                self.order.pop();
+                stale += 1;
+                continue;
+            };
+            let (database, start) = (keys.held(slab_key), page.len());
+            if database.write_whole(found, sizes, &mut page) {
+                if start > 0 && page.len() > sizes.page_size {
+                    page.truncate(start);
+                    break;
+                }
+                writes.extend(self.order.pop());
+            } else if start > 0 {
+                break;
+            } else if let Some(number) = tree_of(&database.encoded(found).record()) {
+                let how = Spilling { file: &self.file, skips_shared: false };
+                let Some(spilled) = keys.spill_tree(slab_key, number, how) else {
+                    return Progress::Refused;
+                };
+                if spilled == 0 {
+                    self.order.pop();
+                }
+                return Progress::Made;
+            } else {
+                self.order.pop();
+            }
+        }
+        if page.is_empty() {
+            return if stale > 0 { Progress::Made } else { Progress::NothingLeft };
+        }
+        let Some(written) = self.file.write(std::iter::once(&page[..])) else {
+            writes.into_iter().for_each(|write| self.order.push(write));
+            return Progress::Refused;
+        };
+        for (index, (write, encoded)) in writes.into_iter().zip(records_in(&page)).enumerate() {
+            keys.make_cold(write.database.into(), &encoded.record(), (&written[0], index as u8));
+        }
+        self.compact(keys);
+        Progress::Made
+    }
+
+    /// Loads the records that are left in a sparse page, if such pages waste much of the file. One call for each page
+    /// that is written keeps the file within about twice the cold bytes.
+    fn compact(&mut self, keys: &mut Keys) {
+        let cold = keys.cold_bytes();
+        if self.file.stats().used_bytes <= cold + cold / 2 {
+            return;
+        }
+        let sparse =
+            keys.all_held().find_map(|(at, it)| Some((at, Arc::clone(it.pages.sparse()?))));
+        let Some((slab_key, page)) = sparse else { return };
+        for (index, encoded) in records_in(&page.read()).enumerate() {
+            let (key, database) = (keys.key(encoded.key()), keys.held(slab_key));
+            if let Some((found, current)) = database.find_encoded(key)
+                && let Some(stub) = Stub::of(&current.record())
+                && (stub.page, usize::from(stub.index)) == (page.number(), index)
+            {
+                self.load(keys, (slab_key, key), found);
+            }
+        }
+    }
+
+    /// Makes the stub at `found` hot, and returns the location of the record.
+    pub(in crate::strong) fn load(
+        &mut self,
+        keys: &mut Keys,
+        at: (usize, Key<'_>),
+        found: Found,
+    ) -> Found {
+        let (found, database) = (keys.make_hot(at, found), keys.held(at.0));
+        self.on_stored(at, database, &database.encoded(found).record());
+        found
+    }
+}
+
+/// Returns the slab key of the database and the record of a write, unless its entry is stale.
+fn find(keys: &Keys, write: Write) -> Option<(usize, Found)> {
+    let slab_key = write.database.into();
+    let mut all = keys.try_held(slab_key)?.with_fingerprint(write.slot.into(), write.fingerprint);
+    let is_it =
+        |record: Record<'_>| write.has_version(record.version) && Stub::of(&record).is_none();
+    all.find(|(_, current)| is_it(current.record())).map(|(found, _)| (slab_key, found))
+}

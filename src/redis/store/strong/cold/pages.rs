@@ -1,0 +1,169 @@
+//! Pages of records. Such a page is a run of encoded records, in which a tree has its elements as one pack.
+//!
+//! A database keeps a page while one of its stubs refers to it. A snapshot marks the records that it needs in a set of
+//! its own, so that it can read each page once, whatever happens to the keys meanwhile (D5).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::stub::Stub;
+use crate::{spill::Page, strong::change::StrongDb};
+use base::record::Encoded;
+
+/// Maximum number of records in a page: one for each bit of a snapshot's mask.
+pub(super) const RECORDS_MAX: usize = u64::BITS as usize;
+/// Number of pages that are read ahead of a client that reads them in order.
+const READ_AHEAD_PAGES: usize = 16;
+/// The same for a snapshot.
+const SNAPSHOT_AHEAD_PAGES: usize = 64;
+/// Pages are read ahead once in this many reads, because each time takes a system call.
+const READ_AHEAD_PERIOD: u64 = 4;
+
+/// The pages of one database, by their numbers.
+#[derive(Clone, Debug, Default)]
+pub(in crate::strong) struct RecordPages {
+    all: BTreeMap<u64, RecordPage>,
+    /// The pages that have lost more than half of their values.
+    sparse: BTreeSet<u64>,
+}
+
+#[derive(Clone, Debug)]
+struct RecordPage {
+    page: Arc<Page>,
+    /// The sizes in the stubs that refer to the page, and in those that ever have.
+    live: u32,
+    written: u32,
+}
+
+/// A record in the file, which stays there while this exists.
+#[derive(Clone, Debug)]
+pub(in crate::strong) struct ColdRecord {
+    pub(in crate::strong) page: Arc<Page>,
+    pub(in crate::strong) index: u8,
+}
+
+/// The cold records that a snapshot has yet to emit.
+#[derive(Clone, Debug, Default)]
+pub(in crate::strong) struct MarkedPages {
+    /// By the number of the page and the database: the page, and a bit for each marked record.
+    all: BTreeMap<(u64, StrongDb), (Arc<Page>, u64)>,
+    taken: u64,
+}
+
+/// Iterates over the records in the bytes of a page.
+pub(in crate::strong) fn records_in(mut bytes: &[u8]) -> impl Iterator<Item = Encoded<'_>> {
+    std::iter::from_fn(move || {
+        let encoded = (!bytes.is_empty()).then(|| Encoded::at_start_of(bytes))?;
+        bytes = &bytes[encoded.bytes().len()..];
+        Some(encoded)
+    })
+}
+
+impl RecordPages {
+    pub(in crate::strong) fn add(&mut self, page: &Arc<Page>, stub: Stub) {
+        let new = || RecordPage { page: Arc::clone(page), live: 0, written: 0 };
+        let own = self.all.entry(stub.page).or_insert_with(new);
+        (own.live, own.written) = (own.live + stub.size, own.written + stub.size);
+    }
+
+    /// Notes that a stub is gone, and returns its record.
+    pub(in crate::strong) fn remove(&mut self, stub: Stub) -> ColdRecord {
+        let own = self.all.get_mut(&stub.page).expect("a stub has its page");
+        own.live -= stub.size;
+        let record = ColdRecord { page: Arc::clone(&own.page), index: stub.index };
+        if own.live == 0 {
+            self.all.remove(&stub.page);
+            self.sparse.remove(&stub.page);
+        } else if 2 * own.live < own.written {
+            self.sparse.insert(stub.page);
+        }
+        record
+    }
+
+    pub(in crate::strong) fn page(&self, stub: Stub) -> &Arc<Page> {
+        &self.all[&stub.page].page
+    }
+
+    /// Like [`RecordPages::page`], for a read. Reads ahead if the page before it has just been read.
+    pub(in crate::strong) fn page_to_read(&self, stub: Stub) -> &Page {
+        let page = self.page(stub);
+        if stub.page % READ_AHEAD_PERIOD == 0 && !page.was_read(stub.page) {
+            // A queue's workers have deleted or loaded the records of the pages that they have passed.
+            let before = self.all.range(..stub.page).next_back().map(|(number, _)| *number);
+            if page.was_read(stub.page - 1) || before.is_some_and(|number| page.was_read(number)) {
+                let next = self.all.range(stub.page..).take(READ_AHEAD_PAGES);
+                Page::hint(next.map(|(_, next)| &*next.page));
+            }
+        }
+        page
+    }
+
+    /// Returns the oldest page that has lost more than half of its values.
+    pub(in crate::strong) fn sparse(&self) -> Option<&Arc<Page>> {
+        Some(&self.all[self.sparse.first()?].page)
+    }
+
+    pub(in crate::strong) fn iter(&self) -> impl Iterator<Item = &Page> {
+        self.all.values().map(|own| &*own.page)
+    }
+
+    /// Consumes the set, and returns its pages for the caller to free.
+    pub(in crate::strong) fn into_pages(self) -> Vec<Arc<Page>> {
+        self.all.into_values().map(|own| own.page).collect()
+    }
+
+    /// # Panics
+    /// Unless `stubs` are exactly those that refer to these pages.
+    pub(in crate::strong) fn check(&self, stubs: impl Iterator<Item = Stub>) {
+        let mut live = BTreeMap::new();
+        stubs.for_each(|stub| *live.entry(stub.page).or_insert(0) += stub.size);
+        assert!(live.into_iter().eq(self.all.iter().map(|(number, own)| (*number, own.live))));
+        assert!(self.sparse.iter().all(|number| self.all.contains_key(number)));
+    }
+}
+
+impl ColdRecord {
+    /// Reads the record, and passes it to `visit`.
+    pub(in crate::strong) fn read<T>(&self, visit: impl FnOnce(Encoded<'_>) -> T) -> T {
+        visit(Self::within(&self.page.read(), self.index))
+    }
+
+    /// Returns the record with this index in the bytes of its page.
+    pub(in crate::strong) fn within(bytes: &[u8], index: u8) -> Encoded<'_> {
+        records_in(bytes).nth(index.into()).expect("a stub has its record")
+    }
+}
+
+impl MarkedPages {
+    pub(in crate::strong) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(in crate::strong) fn mark(&mut self, db: StrongDb, pages: &RecordPages, stub: Stub) {
+        let new = || (Arc::clone(pages.page(stub)), 0);
+        self.all.entry((stub.page, db)).or_insert_with(new).1 |= 1 << stub.index;
+    }
+
+    /// Reads the oldest page, and passes its marked records to `show`, which returns the cost of each. Returns the cost
+    /// of the page, or `None` if none is left.
+    pub(in crate::strong) fn take(
+        &mut self,
+        mut show: impl FnMut(StrongDb, Encoded<'_>) -> usize,
+    ) -> Option<usize> {
+        if self.taken % (SNAPSHOT_AHEAD_PAGES as u64 / READ_AHEAD_PERIOD) == 0 {
+            Page::hint(self.all.values().take(SNAPSHOT_AHEAD_PAGES).map(|(page, _)| &**page));
+        }
+        let ((_, db), (page, mask)) = self.all.pop_first()?;
+        self.taken += 1;
+        let bytes = page.read();
+        let marked = records_in(&bytes).enumerate().filter(|(index, _)| mask >> index & 1 == 1);
+        Some(marked.map(|(_, encoded)| show(db, encoded)).sum::<usize>().max(page.size()))
+    }
+
+    /// Consumes the set, and returns its pages for the caller to free.
+    pub(in crate::strong) fn into_pages(self) -> Vec<Arc<Page>> {
+        self.all.into_values().map(|(page, _)| page).collect()
+    }
+}

@@ -1,0 +1,1 @@
+//! Tests cold values against tables that keep everything in memory.
