@@ -160,6 +160,11 @@ impl Leader {
         self.transfer.is_some()
     }
 
+    /// Whether a transfer has begun, and the successor has yet to be told to campaign.
+    pub(crate) fn awaits_successor(&self) -> bool {
+        self.transfer.is_some_and(|transfer| !transfer.is_sent)
+    }
+
     pub(crate) const fn want_round(&mut self) -> Round {
         self.wants_round = true;
         Round(self.round.0 + 1)
@@ -219,11 +224,13 @@ impl Leader {
         is_fit
     }
 
-    /// Returns the voter that can take over the leadership soonest. Fitness counts first, and then the priority.
+    /// Returns the voter that can take over the leadership soonest. One that stays goes first, then a fit one, and then
+    /// the priority decides.
     pub(crate) fn successor(&self, now: Instant, local: &Local) -> Option<NodeId> {
         let able = self.peers.iter().rev().filter(|peer| can_lead(now, local, peer));
         let rank = |peer: &&Progress| {
-            (peer.fitness == Fitness::Fit, local.priority(peer.id), peer.matched)
+            let is_fit = peer.fitness == Fitness::Fit;
+            (local.voters.keeps(peer.id), is_fit, local.priority(peer.id), peer.matched)
         };
         able.max_by_key(rank).map(|peer| peer.id)
     }
@@ -720,12 +727,15 @@ fn can_lead(now: Instant, local: &Local, peer: &Progress) -> bool {
         Fitness::Reluctant => !local.voters.configuration().candidates().any(|id| id == local.me),
         Fitness::Void => false,
     };
+    // A new change can make a leader a learner again while all voters are leaving. One of them must then take over.
+    let is_eligible =
+        local.voters.keeps(peer.id) || (local.voters.has(peer.id) && !local.voters.has(local.me));
     is_suitable
+        && is_eligible
         && peer.data_loss == DataLoss::None
         && peer.is_replicating()
         && !peer.lacks_dropped(&local.log)
         && local.connected.contains(peer.id)
-        && local.voters.keeps(peer.id)
         && peer.silence.0.since() + Millis(2 * local.config.heartbeat.0) > now
         && local.log.size(peer.matched, local.log.commit()) <= local.config.window
 }

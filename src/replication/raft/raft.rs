@@ -425,7 +425,8 @@ impl Raft {
                 leader.end_turn(now, &mut self.local);
                 let is_removed = !self.local.voters.has(self.local.me)
                     && self.local.is_configuration_committed()
-                    && leader.has_committed(&self.local);
+                    && leader.has_committed(&self.local)
+                    && !leader.awaits_successor();
                 if is_removed || !leader.has_quorum(now, &self.local) {
                     self.follow(now, self.local.promise.term, rng);
                 }
