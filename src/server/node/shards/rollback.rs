@@ -87,6 +87,7 @@ impl Shards {
         if is_ahead(&self.owners, &reported.owners)
             || is_ahead(&self.level_owners, &reported.levels.owners)
             || self.is_removed(self.me())
+            || names_removed(self.assignment.as_ref(), [&self.owners, &self.level_owners])
         {
             self.rebuild_hints();
         }
@@ -102,15 +103,14 @@ impl Shards {
         self.assignment.as_ref().is_some_and(|assignment| assignment.has_removed(shard))
     }
 
-    /// Replaces the ownership hints with what the shards have logged. A removed shard believes only the remaining ones.
-    fn rebuild_hints(&mut self) {
+    /// Replaces the ownership hints with what the remaining shards have logged.
+    pub(super) fn rebuild_hints(&mut self) {
         let mut owners = Owners::first(self.owners.slots());
         let mut level_owners = owners.clone();
         let reported =
             self.shard_links.iter().filter_map(|(id, link)| Some((*id, &link.holding.as_ref()?.1)));
         let own = self.shard_state.as_ref().map(|own| (own.me, &own.holding));
-        let counts = |shard| !self.is_removed(self.me()) || !self.is_removed(shard);
-        for (_, holding) in reported.chain(own).filter(|(shard, _)| counts(*shard)) {
+        for (_, holding) in reported.chain(own).filter(|(shard, _)| !self.is_removed(*shard)) {
             owners.merge(&holding.owners);
             level_owners.merge(&holding.levels.owners);
         }
@@ -243,4 +243,11 @@ impl Shards {
 /// Whether a shard has joined, and has all these members.
 fn is_listed(shard: &Shard, members: &[MemberAddress]) -> bool {
     shard.phase != Phase::Joining && members.iter().all(|member| shard.members.contains(member))
+}
+
+/// Whether a hint names a removed shard. If no remaining shard has logged it, the real owner does not know it, and may
+/// never take a higher epoch.
+pub(super) fn names_removed(assignment: Option<&TargetAssignment>, hints: [&Owners; 2]) -> bool {
+    let mut runs = hints.into_iter().flat_map(Owners::runs);
+    assignment.is_some_and(|it| runs.any(|(_, owner)| it.has_removed(owner.shard)))
 }

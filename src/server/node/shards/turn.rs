@@ -3,6 +3,7 @@
 use super::{
     message::{Answer, Question, State},
     planner::Planner,
+    rollback::names_removed,
     router::{LocalAddress, Round},
     routing_table::RoutingTable,
     scatter::Part,
@@ -179,6 +180,9 @@ impl Shards {
             if !self.is_removed(shard_state.me) {
                 self.owners.merge(&shard_state.holding.owners);
                 self.level_owners.merge(&shard_state.holding.levels.owners);
+            }
+            if names_removed(self.assignment.as_ref(), [&self.owners, &self.level_owners]) {
+                self.rebuild_hints();
             }
             self.router.retry_stalled();
             (self.is_dirty, self.needs_update, self.review.is_due) = (true, true, true);
