@@ -2,6 +2,8 @@
 //!
 //! Only building it shows whether an index fits, and an attempt that fails fills the memory for a while. So the size of
 //! the whole index is estimated from the part that was built, and attempts that rely on this estimate are spaced out.
+//! The estimate can be far too high, for example if the scan began with the only documents. So it never rules out a
+//! room that has grown by a quarter.
 
 use base::{
     probe::{Mutant, planted},
@@ -32,7 +34,11 @@ pub struct Failure {
 
 impl Failure {
     pub(super) const fn has_ample_room(self, free: u64) -> bool {
-        free >= self.room.saturating_add(self.room / 4 + AMPLE_GAIN_MIN)
+        free >= self.grown_room().saturating_add(AMPLE_GAIN_MIN)
+    }
+
+    const fn grown_room(self) -> u64 {
+        self.room.saturating_add(self.room / 4)
     }
 
     /// Whether something has improved, so that the index may fit into `free` bytes now that the database has `keys`
@@ -40,9 +46,9 @@ impl Failure {
     pub(super) fn may_fit(self, free: u64, keys: u64) -> bool {
         let gone = self.keys.saturating_sub(keys);
         let size = self.documents.saturating_sub(gone).saturating_mul(self.bytes_per_document);
-        (gone > 0 || free.saturating_sub(self.room) > self.room / GAIN_MIN_PART)
-            && size - size / ERROR_PART <= free
-            && !planted(Mutant::IndexAwaitsAmpleRoom)
+        let has_improved = gone > 0 || free.saturating_sub(self.room) > self.room / GAIN_MIN_PART;
+        let fits_estimate = has_improved && size - size / ERROR_PART <= free;
+        (fits_estimate || free > self.grown_room()) && !planted(Mutant::IndexAwaitsAmpleRoom)
     }
 }
 
@@ -78,8 +84,15 @@ mod tests {
         assert!(!near.may_fit(99_000, 500) && !near.may_fit(99_100, 600));
         assert!(near.may_fit(100_000, 500) && near.may_fit(99_000, 499));
         let far = Failure { documents: 400, ..near };
-        assert!(!far.may_fit(300_000, 500) && far.may_fit(350_000, 500));
         assert!(!far.may_fit(99_000, 250) && far.may_fit(99_000, 200));
+        let between = Failure { documents: 128, ..near };
+        assert!(!between.may_fit(111_000, 500) && between.may_fit(112_000, 500));
+    }
+
+    #[test]
+    fn no_estimate_rules_out_a_room_that_has_grown_by_a_quarter() {
+        let far = Failure { room: 100_000, keys: 500, documents: 400, bytes_per_document: 50_000 };
+        assert!(!far.may_fit(125_000, 500) && far.may_fit(125_001, 500));
     }
 
     #[test]
