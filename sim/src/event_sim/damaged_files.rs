@@ -73,10 +73,13 @@ impl World<'_> {
             let (now, host) = (self.now(id), &mut self.hosts[id]);
             let is_still = host.is_still();
             let Some(node) = host.node.as_mut().filter(|_| !is_still) else { continue };
-            if is_small {
+            if is_small && node.configuration().members.len() == 1 {
+                move_damaged_away(&mut host.drive);
+            } else if is_small {
                 give_up_damaged(&mut host.drive);
             }
-            let room = if has_set_aside(&mut host.drive) { 0 } else { wanted + SPARE_BYTES };
+            let room =
+                if damaged_names(&mut host.drive).is_empty() { wanted + SPARE_BYTES } else { 0 };
             let free = Space::reserve(DISK_SIZE) + room;
             let space =
                 Space { fullness: Fullness::Fine, bytes: is_small.then_some((free, DISK_SIZE)) };
@@ -93,8 +96,17 @@ fn give_up_damaged(drive: &mut Drive) {
     }
 }
 
-fn has_set_aside(drive: &mut Drive) -> bool {
-    drive.medium.names().unwrap_or_default().iter().any(|name| name.contains(".damaged-"))
+/// Does what the manual tells the operator of a node without peers, which keeps its damaged files on a full disk.
+fn move_damaged_away(drive: &mut Drive) {
+    for name in damaged_names(drive) {
+        let _ = drive.medium.remove(&name);
+    }
+}
+
+fn damaged_names(drive: &mut Drive) -> Vec<String> {
+    let mut names = drive.medium.names().unwrap_or_default();
+    names.retain(|name| name.contains(".damaged-"));
+    names
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
