@@ -493,6 +493,7 @@ impl<'c> World<'c> {
             has_follower_leases: self.case.config.has_follower_leases(id, 0),
             has_led: self.passed[id][Hook::Elected as usize] > 0,
             leads: host.node.as_ref().is_some_and(|node| node.raft().leads().is_some()),
+            has_applied_term: host.node.as_ref().is_some_and(|it| it.claims().has_applied_term()),
             led: host.node.as_ref().and_then(|node| {
                 node.claims().serving_leader().filter(|_| node.standing() == Standing::Open)
             }),

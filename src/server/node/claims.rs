@@ -47,6 +47,12 @@ impl Claims<'_> {
         Some((raft.leader().filter(|_| serves)?, raft.term().0))
     }
 
+    /// Whether this node has applied an entry of the current term. Until then it can answer no read.
+    #[must_use]
+    pub fn has_applied_term(&self) -> bool {
+        self.strong.log().committed().term == self.strong.raft().term()
+    }
+
     /// Whether a client is being closed because this node's role has changed.
     #[must_use]
     pub fn is_closed_for_role(&self, link: LinkId) -> bool {

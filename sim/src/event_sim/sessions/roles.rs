@@ -64,14 +64,17 @@ impl<'c> RoleClient<'c> {
                 );
                 (belief.connection, self.connections) = (Some(connection), self.connections + 1);
             }
-            let Some(led) = node.led.filter(|_| node.listens && !view.has_fault) else {
+            // If all nodes are masters, a node owes its clients a close only once it serves again.
+            let are_all_masters = self.case.roles == Some(Roles::AllMasters);
+            let is_due = node.listens && (node.has_applied_term || !are_all_masters);
+            let Some(led) = node.led.filter(|_| is_due && !view.has_fault) else {
                 (belief.steady, belief.is_wrong) = (None, false);
                 continue;
             };
             let since_us =
                 belief.steady.filter(|(by, _)| *by == led).map_or(view.now_us, |it| it.1);
             belief.steady = Some((led, since_us));
-            let is_master = node.leads || self.case.roles == Some(Roles::AllMasters);
+            let is_master = node.leads || are_all_masters;
             belief.is_wrong = belief.is_master != Some(is_master);
             self.has_agreed |= !belief.is_wrong;
             let waited_us = view.now_us - since_us;

@@ -25,6 +25,8 @@ pub(in crate::event_sim) struct NodeView {
     pub(in crate::event_sim) leads: bool,
     /// The leader that serves the node's clients, and its term. `None` also if the node refuses all of their writes.
     pub(in crate::event_sim) led: Option<(NodeId, u64)>,
+    /// Whether the node has applied an entry of its term, which the leader must have committed first.
+    pub(in crate::event_sim) has_applied_term: bool,
     /// Whether the node runs without the record of STRONGDATABASES, although it has never lost data.
     pub(in crate::event_sim) lacks_switch: bool,
     /// Whether the node knows of other shards, and its own is in the newest assignment of any running node.
