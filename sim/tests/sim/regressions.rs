@@ -145,3 +145,36 @@ fn a_script_that_is_loaded_during_a_transfer_of_the_leadership_may_reach_other_n
 fn a_learner_of_which_a_rescue_has_never_heard_may_join_again() {
     assert_eq!(failure(include_str!("regressions/learner_unknown_to_a_rescue.json")), None);
 }
+
+#[test]
+fn a_leader_that_becomes_a_learner_again_hands_over_to_a_leaving_voter() {
+    assert_eq!(failure(include_str!("regressions/leader_becomes_a_learner.json")), None);
+}
+
+#[test]
+fn a_client_is_not_closed_for_its_role_while_the_leader_has_not_committed() {
+    assert_eq!(failure(include_str!("regressions/role_before_the_first_commit.json")), None);
+}
+
+#[test]
+fn the_operator_moves_the_damaged_files_of_the_last_member_from_its_full_disk() {
+    assert_eq!(failure(include_str!("regressions/damaged_files_at_the_last_member.json")), None);
+}
+
+#[test]
+fn a_hint_that_only_a_removed_shard_has_logged_is_dropped() {
+    assert_eq!(failure(include_str!("regressions/hint_from_a_removed_shard.json")), None);
+}
+
+#[test]
+fn an_index_whose_only_document_is_scanned_first_is_built_when_it_fits() {
+    assert_eq!(failure(include_str!("regressions/index_estimated_too_large.json")), None);
+}
+
+#[test]
+fn an_index_whose_estimate_is_too_high_is_built_in_a_shard_with_leases() {
+    assert_eq!(
+        failure(include_str!("regressions/index_estimated_too_large_with_leases.json")),
+        None
+    );
+}
