@@ -89,7 +89,7 @@ impl Excerpt {
 
     /// Returns the number of bytes that the excerpt keeps allocated if its collection is deleted.
     #[must_use]
-    pub const fn kept(&self) -> usize {
+    pub fn kept(&self) -> usize {
         self.tree.size() - self.tree.spared_size()
     }
 

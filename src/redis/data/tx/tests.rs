@@ -10,6 +10,7 @@ mod limits;
 mod pipelines;
 mod replay;
 mod seeing;
+mod spilling;
 mod waiting;
 mod watching;
 

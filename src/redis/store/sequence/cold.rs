@@ -23,7 +23,6 @@ const KEPT_PART: usize = 32;
 #[derive(Clone, Debug)]
 pub(super) struct ColdLeaf {
     pub(super) page: Arc<Page>,
-    pub(super) prefix: u64,
     pub(super) len: u32,
     pub(super) size: u32,
 }
@@ -41,20 +40,20 @@ impl Tree {
     /// Returns the bytes of the cold leaves.
     #[inline(always)]
     #[must_use]
-    pub const fn cold_size(&self) -> usize {
+    pub fn cold_size(&self) -> usize {
         self.root.size().cold
     }
 
     /// Returns the bytes of the other leaves.
     #[must_use]
-    pub const fn hot_size(&self) -> usize {
+    pub fn hot_size(&self) -> usize {
         self.size() - self.cold_size()
     }
 
     /// Returns the part of [`Tree::size`] that takes no memory.
     #[inline(always)]
     #[must_use]
-    pub const fn spared_size(&self) -> usize {
+    pub fn spared_size(&self) -> usize {
         self.cold_size() - self.cold_size() / KEPT_PART
     }
 
@@ -203,11 +202,12 @@ impl Tree {
         let (node @ Node::Cold(_), first) = self.find_leaf(rank) else { return };
         let leaf = self.read_leaf(node, first, &Reader::default());
         let (mut node, mut rank) = (&mut self.root, first);
-        while let Node::Branch(children, size) = node {
-            size.cold -= leaf.size();
+        while let Node::Branch(children, _) = node {
+            let children = Arc::make_mut(children);
+            children.cold -= leaf.size();
             let at = child_with(children, rank);
             rank -= start(children, at);
-            node = &mut Arc::make_mut(children)[at].node;
+            node = &mut children[at].node;
         }
         self.loaded += leaf.size();
         *node = Node::Leaf(leaf);
@@ -218,7 +218,7 @@ impl Node {
     /// Adds the pages of the cold leaves that have elements with these ranks.
     fn add_pages<'n>(&'n self, some: Range<usize>, pages: &mut Vec<&'n Page>) {
         match self {
-            Self::Branch(children, size) if size.cold > 0 => {
+            Self::Branch(children, _) if children.cold > 0 => {
                 for (at, Child { end, node, .. }) in children.iter().enumerate() {
                     let first = start(children, at);
                     if first < some.end && some.start < *end {
@@ -243,7 +243,7 @@ impl Node {
 
     /// Does [`Tree::spill`] below a branch. `kept` says whether its first and its last leaf must stay.
     fn spill(&mut self, kept: [bool; 2], how: Spilling<'_>) -> Option<usize> {
-        let Self::Branch(children, size) = self else { return Some(0) };
+        let Self::Branch(children, _) = self else { return Some(0) };
         if how.skips_shared && Arc::strong_count(children) > 1 {
             return Some(0);
         }
@@ -264,7 +264,7 @@ impl Node {
             let inner = children.iter_mut().take(last + usize::from(!kept[1])).skip(kept[0].into());
             spilled = spill_leaves(inner.map(|child| &mut child.node), how)?;
         }
-        size.cold += spilled;
+        children.cold += spilled;
         Some(spilled)
     }
 }
@@ -291,8 +291,8 @@ fn spill_leaves<'n>(
     });
     let pages = file.write(contents)?;
     for (node, page) in nodes.into_iter().zip(pages) {
-        let (prefix, len, size) = (node.prefix(), node.len() as u32, page.size() as u32);
-        *node = Node::Cold(ColdLeaf { page, prefix, len, size });
+        let (len, size) = (node.len() as u32, page.size() as u32);
+        *node = Node::Cold(ColdLeaf { page, len, size });
     }
     Some(size)
 }

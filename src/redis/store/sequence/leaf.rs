@@ -29,10 +29,12 @@ pub(super) const COUNTED_AROUND: usize = 3 * CACHE_LINE;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
     room: Arc<[u8]>,
-    /// The offset of the pack in `room`.
-    start: u32,
     /// The size of the pack.
     size: u32,
+    /// The offset of the pack in `room`. It is 0 for an element above [`LEAF_SIZE`], which is alone in its leaf.
+    start: u16,
+    /// The compiler keeps the variant of a tree's node in the unused values of this byte, which saves a word per node.
+    _niche: bool,
 }
 
 impl Leaf {
@@ -43,12 +45,12 @@ impl Leaf {
         let step = if size > LEAF_SIZE { 1 } else { whole.next_power_of_two() / 8 };
         let room = whole.next_multiple_of(step) - OVERHEAD;
         assert!(u32::try_from(room).is_ok(), "an element is smaller than a log entry");
-        Self { room: repeat_n(0, room).collect(), start: 0, size: 0 }
+        Self { room: repeat_n(0, room).collect(), size: 0, start: 0, _niche: false }
     }
 
     /// Returns a leaf that consists of a pack, without spare capacity.
     pub(super) fn of_pack(pack: Arc<[u8]>) -> Self {
-        Self { size: pack.len() as u32, start: 0, room: pack }
+        Self { size: pack.len() as u32, room: pack, start: 0, _niche: false }
     }
 
     /// Returns a leaf with the given range of elements from each pack, and spare capacity for `more` bytes.
@@ -195,7 +197,7 @@ impl Leaf {
         if needed <= self.room.len() {
             let start = start_in(self.room.len());
             Arc::make_mut(&mut self.room).copy_within(used, start);
-            self.start = start as u32;
+            self.start = start as u16;
         } else {
             // At an end of the tree the leaf is likely to fill up, but elsewhere it may never.
             let wanted = if is_at_an_end { LEAF_SIZE.min(2 * used.len()) } else { 0 };
@@ -207,7 +209,7 @@ impl Leaf {
     /// Inserts an element for which `side` has room.
     #[inline(always)]
     fn put(&mut self, at: usize, element: &[u8], side: Side) {
-        self.start -= side.distance(element.len()) as u32;
+        self.start -= side.distance(element.len()) as u16;
         self.size += (element.len() + ELEMENT_COST) as u32;
         pack::insert(self.bytes_mut(), at, element, side);
     }
@@ -259,7 +261,7 @@ impl Leaf {
         }
         let left = pack::remove(self.bytes_mut(), some);
         let lost = self.size() - left.len();
-        (self.start, self.size) = (self.start + left.start as u32, left.len() as u32);
+        (self.start, self.size) = (self.start + left.start as u16, left.len() as u32);
         if self.room.len() > 2 * self.size().max(ROOM_MIN) {
             self.move_to(self.size(), |_| 0);
         }
@@ -301,7 +303,7 @@ impl Leaf {
     #[cold]
     fn move_to(&mut self, room: usize, start_in: impl FnOnce(usize) -> usize) {
         let old = std::mem::replace(self, Self::with_room(room));
-        (self.start, self.size) = (start_in(self.room.len()) as u32, old.size);
+        (self.start, self.size) = (start_in(self.room.len()) as u16, old.size);
         self.bytes_mut().copy_from_slice(old.bytes());
     }
 }

@@ -49,7 +49,7 @@ enum Target {
 impl<'a> Prefetch<'a> {
     /// Whether prefetching gains anything for this tree.
     #[inline]
-    pub const fn suits(tree: &Tree) -> bool {
+    pub fn suits(tree: &Tree) -> bool {
         tree.size() >= TREE_SIZE_MIN && tree.cold_size() == 0
     }
 

@@ -7,7 +7,10 @@
 //! A leaf may be in the scratch file (`cold`). The methods that change a tree need the leaves in which they insert or
 //! remove to be in memory, and merge no others.
 
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::{Deref, DerefMut, Range},
+    sync::Arc,
+};
 
 use super::{
     cold::ColdLeaf,
@@ -38,11 +41,18 @@ pub struct Tree {
 /// All leaves have the same depth. Only the root can be empty.
 #[derive(Clone, Debug)]
 pub(super) enum Node {
-    /// The children, and the total size of all leaves below them. Storing that lets a subtree be removed without
-    /// visiting it.
-    Branch(Arc<Vec<Child>>, Size),
+    /// The children, and the total size in bytes of all leaves below them. Storing the size lets a subtree be removed
+    /// without visiting it.
+    Branch(Arc<Children>, usize),
     Cold(ColdLeaf),
     Leaf(Leaf),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Children {
+    all: Vec<Child>,
+    /// The bytes of the cold leaves below them.
+    pub(super) cold: usize,
 }
 
 /// The bytes of some leaves, and of the cold ones among them.
@@ -71,6 +81,22 @@ impl Default for Node {
     }
 }
 
+impl Deref for Children {
+    type Target = Vec<Child>;
+
+    #[inline(always)]
+    fn deref(&self) -> &Vec<Child> {
+        &self.all
+    }
+}
+
+impl DerefMut for Children {
+    #[inline(always)]
+    fn deref_mut(&mut self) -> &mut Vec<Child> {
+        &mut self.all
+    }
+}
+
 impl Size {
     fn of<'n>(nodes: impl Iterator<Item = &'n Node>) -> Self {
         nodes.map(Node::size).fold(Self::default(), Self::plus)
@@ -79,11 +105,6 @@ impl Size {
     #[inline(always)]
     const fn plus(self, other: Self) -> Self {
         Self { all: self.all + other.all, cold: self.cold + other.cold }
-    }
-
-    #[inline(always)]
-    const fn minus(self, other: Self) -> Self {
-        Self { all: self.all - other.all, cold: self.cold - other.cold }
     }
 }
 
@@ -103,7 +124,7 @@ impl Tree {
     /// Returns the size that the elements would have in one pack, in bytes.
     #[must_use]
     pub const fn size(&self) -> usize {
-        self.root.size().all
+        self.root.whole_size()
     }
 
     /// Returns the elements as a pack, if the tree is a single leaf.
@@ -274,7 +295,7 @@ impl Node {
     fn branch(mut children: Vec<Child>) -> Self {
         recount(&mut children);
         let size = Size::of(children.iter().map(|child| &child.node));
-        Self::Branch(Arc::new(children), size)
+        Self::Branch(Arc::new(Children { all: children, cold: size.cold }), size.all)
     }
 
     #[inline(always)]
@@ -295,22 +316,32 @@ impl Node {
     }
 
     #[inline]
-    pub(super) fn prefix(&self) -> u64 {
+    fn prefix(&self) -> u64 {
         match self {
             Self::Branch(children, _) => children[0].prefix,
-            Self::Cold(leaf) => leaf.prefix,
+            Self::Cold(_) => not_loaded(),
             Self::Leaf(leaf) => prefix(leaf.pack().get(0)),
         }
     }
 
-    /// Returns the total size of the node's leaves.
+    /// Returns the total size of the node's leaves in bytes.
     #[inline(always)]
-    pub(super) const fn size(&self) -> Size {
+    const fn whole_size(&self) -> usize {
         match self {
             Self::Branch(_, size) => *size,
-            Self::Cold(leaf) => Size { all: leaf.size as usize, cold: leaf.size as usize },
-            Self::Leaf(leaf) => Size { all: leaf.size(), cold: 0 },
+            Self::Cold(leaf) => leaf.size as usize,
+            Self::Leaf(leaf) => leaf.size(),
         }
+    }
+
+    #[inline(always)]
+    pub(super) fn size(&self) -> Size {
+        let cold = match self {
+            Self::Branch(children, _) => children.cold,
+            Self::Cold(leaf) => leaf.size as usize,
+            Self::Leaf(_) => 0,
+        };
+        Size { all: self.whole_size(), cold }
     }
 
     /// Returns how full the node is, on a scale where [`LEAF_SIZE`] is full.
@@ -334,7 +365,7 @@ impl Node {
         assert!(children.len() <= CHILDREN_MAX && depths.iter().all(|depth| *depth == depths[0]));
         for (at, child) in children.iter().enumerate() {
             assert_eq!(child.end, start(children, at) + child.node.len());
-            assert_eq!(child.prefix, child.node.prefix());
+            assert!(matches!(child.node, Self::Cold(_)) || child.prefix == child.node.prefix());
         }
         assert_eq!(self.size(), Size::of(children.iter().map(|child| &child.node)));
         depths[0] + 1
@@ -352,7 +383,7 @@ impl Node {
                 return leaf.split(at, element, is_at_an_end).into_iter().map(Self::Leaf).collect();
             }
         };
-        size.all += element.len() + ELEMENT_COST;
+        *size += element.len() + ELEMENT_COST;
         let child_index = child_with(children, at.saturating_sub(1));
         let (own, child) = (at - start(children, child_index), &mut children[child_index]);
         let more = child.node.insert(own, element, is_at_an_end);
@@ -364,7 +395,8 @@ impl Node {
             return more;
         }
         let rest = adopt(children, child_index, more, is_at_an_end.then_some(at == 0));
-        *size = size.minus(Size::of(rest.iter()));
+        let moved = Size::of(rest.iter());
+        (*size, children.cold) = (*size - moved.all, children.cold - moved.cold);
         rest
     }
 
@@ -415,7 +447,7 @@ impl Node {
                 merge_if_possible(children, child_index);
             }
         }
-        *whole = whole.minus(size);
+        (*whole, children.cold) = (*whole - size.all, children.cold - size.cold);
         size
     }
 }
@@ -538,8 +570,9 @@ fn merge(children: &mut Vec<Child>, left: usize) {
             *own = Leaf::joined(&[own.pack(), more.pack()].map(|pack| (pack, 0..pack.len())), 0);
         }
         (Node::Branch(own, size), Node::Branch(more, more_size)) => {
-            *size = size.plus(*more_size);
+            *size += more_size;
             let own = Arc::make_mut(own);
+            own.cold += more.cold;
             own.extend(more.iter().cloned());
             recount(own);
         }
@@ -557,7 +590,7 @@ impl Pruned {
         if let Node::Branch(children, _) = node
             && let Some(children) = Arc::into_inner(children)
         {
-            self.0.extend(children.into_iter().map(|child| child.node));
+            self.0.extend(children.all.into_iter().map(|child| child.node));
         }
     }
 

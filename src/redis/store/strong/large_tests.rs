@@ -1,7 +1,7 @@
 //! Tests that small changes to large values and elements don't copy them, by checking that their addresses stay the
 //! same.
 
-use super::{Base, Change, CollectionHeader, Copied, Kind, StrongDb, Tables};
+use super::{Base, Change, CollectionHeader, Copied, Coverage, Kind, StrongDb, Tables};
 use crate::sequence::Edit;
 use base::record::{Db, Record, Version};
 

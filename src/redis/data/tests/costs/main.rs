@@ -110,6 +110,25 @@ fn no_request_allocates_more_than_its_limit() {
     failures.finish();
 }
 
+/// A reader unwinds where its allowance ends, so each limit stops a request at another of its reads.
+#[test]
+fn a_request_on_cold_values_that_runs_out_of_memory_at_any_read_leaves_nothing_behind() {
+    let (mut runner, mut failures) = (Runner::new(), Failures::default());
+    let payloads = data::fill(&mut runner);
+    runner.spill_all();
+    let (digest, _) = runner.state();
+    for request in &requests::of_memory(&payloads) {
+        for grouping in Grouping::all_for(request) {
+            for limit in [SIZE_MIN / 32, SIZE_MIN / 16, SIZE_MIN / 8, SIZE_MIN] {
+                let ran = runner.measure(request, grouping, with_memory(limit));
+                failures.check_refused("max-process-memory", request, &ran);
+            }
+        }
+    }
+    failures.finish();
+    assert!(matches!(runner.state(), (same, ..=SIZE_MIN) if same == digest));
+}
+
 #[test]
 fn no_request_runs_past_its_time() {
     let (mut runner, mut failures) = (Runner::new(), Failures::default());

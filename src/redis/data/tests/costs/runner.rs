@@ -1,6 +1,6 @@
 //! Runs requests as a leader does, and measures them from outside.
 
-use std::{cell::Cell, time::Duration};
+use std::{cell::Cell, sync::Arc, time::Duration};
 
 use nix::time::{ClockId, clock_gettime};
 
@@ -16,7 +16,10 @@ use quorate_data::{
     command::{Spec, spec::Run},
     lua::Engine,
     messages::Audience,
-    store::strong::{StrongDb, Tables},
+    store::{
+        spill::{MemoryScratch, SpillFile, SpillSizes},
+        strong::{StrongDb, Tables},
+    },
     tx::{Context, Mode, Options, Replies, Requests, Stop, Tx},
 };
 
@@ -103,6 +106,21 @@ impl Runner {
         let mut runner = Self { tables: Tables::new(64, 1), rng: Rng::new(1) };
         runner.tables.old_values.keeps_undo = true;
         runner
+    }
+
+    /// Spills all that can be, now and after each command. A command's reader gets only what the meter leaves.
+    pub(crate) fn spill_all(&mut self) {
+        let sizes =
+            SpillSizes { value_size_max: usize::MAX, reader_size_min: 0, ..SpillSizes::DEFAULT };
+        self.tables.spill_to(SpillFile::new(Arc::new(MemoryScratch::default()), sizes));
+        self.tables.set_hot_max(0);
+        while self.tables.balance() {}
+    }
+
+    /// Checks the tables, and returns their digest and the most that a command's reader has held.
+    pub(crate) fn state(&self) -> (u128, usize) {
+        self.tables.check();
+        (self.tables.digest(), self.tables.keys.reader_peak())
     }
 
     /// Runs a request that must succeed, keeps its changes, and returns its reply.

@@ -1,10 +1,15 @@
 //! A minimal stand-in for a node, with just enough to run requests.
 
+use std::sync::Arc;
+
 use crate::{
     acl::Credentials,
     command::Spec,
     lua::Engine,
-    store::strong::{StrongDb, Tables, Watch},
+    store::{
+        spill::{MemoryScratch, SpillFile, SpillSizes},
+        strong::{StrongDb, Tables, Watch},
+    },
     tx::{Context, Mode, Options, Outcome, Replies, Requests, Stop, Tx, Watched},
 };
 use base::{
@@ -75,6 +80,22 @@ impl Host {
             context,
             propagates: false,
         }
+    }
+
+    /// Spills all that can be, now and after each command, in small pages.
+    pub(crate) fn cold(mut self) -> Self {
+        let sizes = SpillSizes {
+            page_size: 4096,
+            value_size_min: 16,
+            tree_hot_max: 16 * 1024,
+            reader_size_min: 0,
+            cached_pages: 2,
+            ..SpillSizes::DEFAULT
+        };
+        self.tables.spill_to(SpillFile::new(Arc::new(MemoryScratch::default()), sizes));
+        self.tables.set_hot_max(0);
+        while self.tables.balance() {}
+        self
     }
 
     pub(crate) fn lead(&mut self, ask: &Ask) -> Ran {

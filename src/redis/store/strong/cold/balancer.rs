@@ -31,6 +31,8 @@ const TOLERATED_PART: u64 = 2;
 /// The queue of writes may have this many times the entries that are not stale. For each new one beyond that, as many
 /// old ones are dropped or moved to its end.
 const STALE_FACTOR: u64 = 2;
+/// A page of records is written before it is full once this many batches of leaves have come between them.
+const BATCHES_PER_PAGE_MAX: usize = 8;
 /// A queue up to this length is left as it is.
 const SHORT_LEN_MAX: u64 = 256;
 
@@ -196,55 +198,56 @@ impl Balancer {
         Progress::NothingLeft
     }
 
-    /// Spills a page of the oldest records, or some leaves if the oldest key is a larger tree. The latest writes stay,
-    /// up to `kept` bytes.
+    /// Spills a page of the oldest records, and the leaves of the larger trees among them. Begins none among the latest
+    /// `kept` bytes of writes.
     fn spill_oldest(&mut self, keys: &mut Keys, kept: u64) -> Progress {
         let (sizes, mut page, mut writes) = (self.file.sizes, Vec::new(), Vec::new());
-        let mut stale = 0;
+        // The bytes of leaves and of stale entries that are gone.
+        let mut freed = 0;
         while writes.len() < RECORDS_MAX
-            && stale < sizes.batch_size / size_of::<Write>()
+            && freed < sizes.batch_size * if page.is_empty() { 1 } else { BATCHES_PER_PAGE_MAX }
             && let Some(write) = self.order.front()
-            && self.order.size() - u64::from(write.size) >= kept
+            && (!page.is_empty() || self.order.size() - u64::from(write.size) >= kept)
         {
-            let Some((slab_key, found)) = find(keys, write) else {
-                self.order.pop();
-                stale += 1;
-                continue;
-            };
-            let (database, start) = (keys.held(slab_key), page.len());
-            if database.write_whole(found, sizes, &mut page) {
-                if start > 0 && page.len() > sizes.page_size {
-                    page.truncate(start);
-                    break;
+            if let Some((slab_key, found)) = find(keys, write) {
+                let (database, start) = (keys.held(slab_key), page.len());
+                if database.write_whole(found, sizes, &mut page) {
+                    if start > 0 && page.len() > sizes.page_size {
+                        page.truncate(start);
+                        break;
+                    }
+                    writes.push(write);
+                } else if let Some(number) = tree_of(&database.encoded(found).record()) {
+                    let how = Spilling { file: &self.file, skips_shared: false };
+                    let Some(spilled) = keys.spill_tree(slab_key, number, how) else {
+                        return self.put_back(writes);
+                    };
+                    freed += spilled;
+                    if spilled > 0 {
+                        continue;
+                    }
                 }
-                writes.extend(self.order.pop());
-            } else if start > 0 {
-                break;
-            } else if let Some(number) = tree_of(&database.encoded(found).record()) {
-                let how = Spilling { file: &self.file, skips_shared: false };
-                let Some(spilled) = keys.spill_tree(slab_key, number, how) else {
-                    return Progress::Refused;
-                };
-                if spilled == 0 {
-                    self.order.pop();
-                }
-                return Progress::Made;
-            } else {
-                self.order.pop();
             }
+            self.order.pop();
+            freed += size_of::<Write>();
         }
         if page.is_empty() {
-            return if stale > 0 { Progress::Made } else { Progress::NothingLeft };
+            return if freed > 0 { Progress::Made } else { Progress::NothingLeft };
         }
         let Some(written) = self.file.write(std::iter::once(&page[..])) else {
-            writes.into_iter().for_each(|write| self.order.push(write));
-            return Progress::Refused;
+            return self.put_back(writes);
         };
         for (index, (write, encoded)) in writes.into_iter().zip(records_in(&page)).enumerate() {
             keys.make_cold(write.database.into(), &encoded.record(), (&written[0], index as u8));
         }
         self.compact(keys);
         Progress::Made
+    }
+
+    #[cold]
+    fn put_back(&mut self, unwritten: Vec<Write>) -> Progress {
+        unwritten.into_iter().for_each(|write| self.order.push(write));
+        Progress::Refused
     }
 
     /// Loads the records that are left in a sparse page, if such pages waste much of the file. One call for each page

@@ -81,7 +81,10 @@ impl<'a> Shapes<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn entry(&self, element: &'a [u8]) -> Entry<'a> {
+    pub(super) fn entry<'e>(&self, element: &'e [u8]) -> Entry<'e>
+    where
+        'a: 'e,
+    {
         let mut values = Reader(element);
         let id = values.id();
         match usize::from(values.byte()).checked_sub(1).and_then(|at| self.0.get(at)) {

@@ -22,33 +22,37 @@ pub(super) fn in_whole_nodes(stream: Stream<'_>, count_max: usize) -> usize {
     let (shapes, ranks) = (stream.shapes(), stream.entries());
     let mut whole = count_max.saturating_sub(WEIGHED_MAX) / NODE_LEN_MAX * NODE_LEN_MAX;
     let weighed = ranks.start + whole..ranks.end.min(ranks.start + count_max + 1);
-    let mut entries = stream.all.range(weighed).map(|element| shapes.entry(element));
-    let Some(mut node) = entries.next().map(Node::new) else { return whole };
-    for entry in entries {
+    // The walk lends each entry only briefly, so the first one of the node is copied.
+    let (mut node, mut first) = (Node { len: 0, size: NODE_SIZE_MAX }, Vec::new());
+    stream.all.walk(weighed, false, |_, element| {
+        let entry = shapes.entry(element);
         // `Entry::size` is a little too high, but needs no decoding.
         let exact_size = || entry.fields().map(|(name, value)| name.len() + value.len()).sum();
         if node.takes(entry.size()) || node.takes(exact_size()) {
-            node.add(entry);
+            node.add(entry, shapes.entry(&first));
         } else {
             whole += std::mem::replace(&mut node, Node::new(entry)).len;
+            if node.takes(0) {
+                element.clone_into(&mut first);
+            }
         }
-    }
+        true
+    });
     let is_whole = !node.takes(0) && whole + node.len <= count_max;
     if is_whole { whole + node.len } else { whole }
 }
 
-struct Node<'a> {
-    first: Entry<'a>,
+struct Node {
     len: usize,
     size: usize,
 }
 
-impl<'a> Node<'a> {
-    fn new(first: Entry<'a>) -> Self {
+impl Node {
+    fn new(first: Entry<'_>) -> Self {
         let names: usize = first.fields().map(|(name, _)| word_size(name)).sum();
         let size = EMPTY_SIZE + number_size(first.len as i64) + names;
-        let mut node = Self { first, len: 0, size };
-        node.add(first);
+        let mut node = Self { len: 0, size };
+        node.add(first, first);
         node
     }
 
@@ -59,8 +63,8 @@ impl<'a> Node<'a> {
     /// Adds the size of an entry as Redis encodes it: flags, the difference between its ID and the first one, its field
     /// names unless they equal those of the first entry, its values, and a count of all these items.
     #[inline(always)]
-    fn add(&mut self, entry: Entry<'a>) {
-        let (first, len) = (self.first, entry.len as i64);
+    fn add(&mut self, entry: Entry<'_>, first: Entry<'_>) {
+        let len = entry.len as i64;
         let distances = [(entry.id.ms, first.id.ms), (entry.id.seq, first.id.seq)]
             .map(|(own, other)| number_size(own.wrapping_sub(other) as i64));
         let values: usize = entry.values().map(word_size).sum();

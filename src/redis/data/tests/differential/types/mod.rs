@@ -200,15 +200,16 @@ fn shown(command: &Words) -> String {
     )
 }
 
-/// Runs the commands of one type, in RESP2 and in RESP3.
+/// Runs the commands of one type, in RESP2, in RESP3, and with all values cold.
 pub(crate) fn check(forms: &Forms) {
     let count = std::env::var("QUORATE_DIFFERENTIAL")
         .map_or(REQUESTS, |text| text.parse().expect("a number of requests"));
-    for (version, style) in [(2, Style::Resp), (3, Style::Resp3)] {
-        let (mut host, rng) = (Host::new(4, version), &mut Rng::new(version));
-        let mut redis = Server::start_recent(&format!("{}{version}", forms.name));
+    for (seed, version, style) in [(2, 2, Style::Resp), (3, 3, Style::Resp3), (4, 2, Style::Resp)] {
+        let (host, rng) = (Host::new(4, seed), &mut Rng::new(seed));
+        let mut host = if seed == 4 { host.cold() } else { host };
+        let mut redis = Server::start_recent(&format!("{}{seed}", forms.name));
         redis.iter_mut().for_each(|redis| drop(redis.ask(&[words(&format!("HELLO {version}"))])));
-        let mut replica = Replica::start(&format!("{}{version}", forms.name));
+        let mut replica = Replica::start(&format!("{}{seed}", forms.name));
         if let Some(replica) = &mut replica {
             replica.compares_entries_read = !forms.commands.contains("ENTRIESREAD <n>");
         }
