@@ -110,7 +110,7 @@ impl Digests {
 
 /// Returns the most that a digest of these tables can cover.
 fn coverage_of(tables: &Tables) -> Coverage {
-    let is_hot = tables.cold_memory() == 0 || planted(Mutant::DigestReadsPages);
+    let is_hot = tables.keys.cold_memory() == 0 || planted(Mutant::DigestReadsPages);
     if is_hot { Coverage::Values } else { Coverage::Headers }
 }
 
@@ -154,8 +154,8 @@ mod tests {
         let file = SpillFile::new(Arc::new(MemoryScratch::default()), SpillSizes::DEFAULT);
         let [leader, member] = [leader, member].map(|(value, is_cold)| {
             let mut tables = tables(10, value);
-            tables.spill_to(Arc::clone(&file));
-            tables.set_hot_max(if is_cold { 0 } else { u64::MAX });
+            tables.spilling.start(Arc::clone(&file), &tables.keys);
+            tables.spilling.set_hot_max(if is_cold { 0 } else { u64::MAX });
             while tables.balance() {}
             tables
         });

@@ -97,8 +97,8 @@ impl Requests {
                 let requests = all.map(|(at, key)| (self.called(at), self.args(at), *key));
                 prefetch::members(tx.peek_tables(), tx.db, requests);
             }
-            if keys.len() > 1 && tx.peek_tables().cold_memory() > 0 {
-                self.hint_reads(at, keys, tx);
+            if keys.len() > 1 && tx.peek_tables().keys.cold_memory() > 0 {
+                hint_reads(self, at, keys, tx);
             }
             for key in keys.iter() {
                 tx.request.hint = Some(*key);
@@ -127,13 +127,6 @@ impl Requests {
         tx.options.show_command(None);
         replies.lookups = tx.outcome.lookups;
         stop
-    }
-
-    /// Starts to read the cold values of the reads from `at` on, whose likely keys are `keys`.
-    #[cold]
-    fn hint_reads(&self, at: usize, keys: &Prefetched<'_>, tx: &Tx<'_>) {
-        let reads = (at..).zip(keys).filter(|(at, _)| !self.called(*at).may_write);
-        tx.peek_tables().keys.hint(reads.map(|(_, key)| (tx.db, *key)));
     }
 
     /// Guesses the key of request `at`, for prefetching. A wrong guess only costs time.
@@ -179,7 +172,7 @@ impl Requests {
                 let is_overdue =
                     matches!(tx.meter.result(), Err(Exceeded::Killed | Exceeded::Time(_)));
                 replies.timing.was_stopped |= is_overdue || lua.has_timed_out();
-                if lua.is_busy() {
+                if lua.is_busy() || tx.outcome.has_waited_enough() {
                     tx.outcome.end_turn();
                 }
                 let counts =
@@ -501,6 +494,13 @@ impl Requests {
         }
         Ok(())
     }
+}
+
+/// Starts to read the cold values of the reads from `at` on, whose likely keys are `keys`.
+#[cold]
+fn hint_reads(requests: &Requests, at: usize, keys: &Prefetched<'_>, tx: &Tx<'_>) {
+    let reads = (at..).zip(keys).filter(|(at, _)| !requests.called(*at).may_write);
+    tx.peek_tables().keys.hint(reads.map(|(_, key)| (tx.db, *key)));
 }
 
 /// Like [`Tx::has_room`], for a request that may have added data although the memory is full.

@@ -9,7 +9,7 @@ use super::{
     edit::Step,
     leaf::Leaf,
     pack::{self, Pack},
-    tree::{Child, Node, Tree, child_with, start},
+    tree::{Child, ColdLeaf, Node, Tree, child_with, start},
 };
 use crate::spill::{Page, Reader, SpillFile};
 
@@ -20,16 +20,9 @@ const READ_AHEAD_LEAVES: usize = 96;
 /// A cold leaf still takes about its size divided by this number in memory, for its child and its page.
 const KEPT_PART: usize = 32;
 
-#[derive(Clone, Debug)]
-pub(super) struct ColdLeaf {
-    pub(super) page: Arc<Page>,
-    pub(super) len: u32,
-    pub(super) size: u32,
-}
-
 /// How [`Tree::spill`] chooses its leaves.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Spilling<'f> {
+pub(crate) struct Spill<'f> {
     pub(crate) file: &'f Arc<SpillFile>,
     /// Whether it skips the nodes that a clone shares, because spilling those would free nothing yet.
     pub(crate) skips_shared: bool,
@@ -150,7 +143,7 @@ impl Tree {
     /// Spills the leaves of one of the lowest branches, which it finds by following the most hot bytes. A large tree
     /// keeps its first and last leaf, which every push and XADD needs. Returns the bytes that became cold, which are 0
     /// only if no leaf can be spilled, or `None` if the file refuses them.
-    pub(crate) fn spill(&mut self, how: Spilling<'_>) -> Option<usize> {
+    pub(crate) fn spill(&mut self, how: Spill<'_>) -> Option<usize> {
         let keeps_ends = self.size() > how.file.sizes.tree_hot_max && self.len() > 1;
         match &mut self.root {
             root @ Node::Branch(..) => root.spill([keeps_ends; 2], how),
@@ -163,7 +156,7 @@ impl Tree {
     #[cold]
     pub(super) fn load_for(&mut self, step: &Step<'_>) {
         if let Some(file) = self.file_if_overloaded() {
-            let how = Spilling { file: &file, skips_shared: false };
+            let how = Spill { file: &file, skips_shared: false };
             while self.loaded > 0 {
                 let spilled = self.spill(how).filter(|spilled| *spilled > 0);
                 self.loaded = self.loaded.saturating_sub(spilled.unwrap_or(usize::MAX));
@@ -242,7 +235,7 @@ impl Node {
     }
 
     /// Does [`Tree::spill`] below a branch. `kept` says whether its first and its last leaf must stay.
-    fn spill(&mut self, kept: [bool; 2], how: Spilling<'_>) -> Option<usize> {
+    fn spill(&mut self, kept: [bool; 2], how: Spill<'_>) -> Option<usize> {
         let Self::Branch(children, _) = self else { return Some(0) };
         if how.skips_shared && Arc::strong_count(children) > 1 {
             return Some(0);
@@ -272,7 +265,7 @@ impl Node {
 /// Spills those of the leaves that can be, and returns their size.
 fn spill_leaves<'n>(
     nodes: impl Iterator<Item = &'n mut Node>,
-    Spilling { file, skips_shared }: Spilling<'_>,
+    Spill { file, skips_shared }: Spill<'_>,
 ) -> Option<usize> {
     let can_spill = |leaf: &Leaf| {
         (1..=file.sizes.value_size_max).contains(&leaf.size())

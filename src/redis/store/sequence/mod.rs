@@ -28,7 +28,7 @@ mod tree;
 mod unshare;
 mod view;
 
-pub(super) use cold::Spilling;
+pub(super) use cold::Spill;
 pub use diff::{Diff, Piece};
 pub use edit::{Edit, Effect, Step, Steps, split_varint, write_varint};
 pub(super) use edit::{INVERTED_MAX, write_push_head};

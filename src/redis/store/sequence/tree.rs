@@ -13,12 +13,11 @@ use std::{
 };
 
 use super::{
-    cold::ColdLeaf,
     leaf::{LEAF_SIZE, Leaf},
     pack::{ELEMENT_COST, Pack},
     search::{Guess, Probe, prefix},
 };
-use crate::spill::Reader;
+use crate::spill::{Page, Reader};
 
 const CHILDREN_MAX: usize = 32;
 /// A node is merged with a neighbour once it holds less than its capacity divided by this number.
@@ -53,6 +52,13 @@ pub(super) struct Children {
     all: Vec<Child>,
     /// The bytes of the cold leaves below them.
     pub(super) cold: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ColdLeaf {
+    pub(super) page: Arc<Page>,
+    pub(super) len: u32,
+    pub(super) size: u32,
 }
 
 /// The bytes of some leaves, and of the cold ones among them.

@@ -4,7 +4,7 @@
 //! when it is dropped. So undo, snapshots and copies of a key keep a cold value just by holding its page.
 
 use std::{
-    fmt, io,
+    fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -18,13 +18,14 @@ const CACHED_PAGES_MAX: usize = 2;
 
 /// A file that need not outlive the process. The driver implements it, so that the node stays free of I/O.
 pub trait Scratch: fmt::Debug + Send + Sync {
-    /// # Errors
-    /// If not all bytes are written, for example because the disk is full. The values then stay in memory (D12).
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+    /// Returns whether all bytes are written. If not, for example because the disk is full, the values stay in memory
+    /// (D12).
+    #[must_use]
+    fn write(&self, offset: u64, bytes: &[u8]) -> bool;
 
     /// # Errors
-    /// If `bytes` can't be filled. [`Scratch::fail`] is called then.
-    fn read(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
+    /// The cause, if `bytes` can't be filled. [`Scratch::fail`] is called then.
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> Result<(), String>;
 
     /// Starts to read a range into the system's cache, without waiting.
     fn hint(&self, offset: u64, size: usize);
@@ -156,7 +157,7 @@ impl SpillFile {
         contents: impl Iterator<Item = &'c [u8]> + Clone,
     ) -> Option<Vec<Arc<Page>>> {
         let pages: Option<Vec<_>> = contents.clone().map(|bytes| self.allocate(bytes)).collect();
-        let is_written = pages.as_ref().is_some_and(|pages| self.fill(pages, contents).is_ok());
+        let is_written = pages.as_ref().is_some_and(|pages| self.fill(pages, contents));
         self.state().is_full = !is_written;
         pages.filter(|_| is_written || planted(Mutant::DropsUnwrittenPage))
     }
@@ -169,11 +170,7 @@ impl SpillFile {
         Some(Arc::new(Page { file: Arc::clone(self), number: state.pages, block, size, checksum }))
     }
 
-    fn fill<'c>(
-        &self,
-        pages: &[Arc<Page>],
-        mut contents: impl Iterator<Item = &'c [u8]>,
-    ) -> io::Result<()> {
+    fn fill<'c>(&self, pages: &[Arc<Page>], mut contents: impl Iterator<Item = &'c [u8]>) -> bool {
         for run in pages.chunk_by(|page, next| page.end_block() == next.block) {
             let blocks = run[run.len() - 1].end_block() - run[0].block;
             let mut buffer = Vec::with_capacity(self.offset(blocks) as usize);
@@ -182,10 +179,12 @@ impl SpillFile {
                 // The system would have to read a block of which only a part is written.
                 buffer.resize(buffer.len().next_multiple_of(self.sizes.block_size), 0);
             }
-            self.scratch.write(self.offset(run[0].block), &buffer)?;
+            if !self.scratch.write(self.offset(run[0].block), &buffer) {
+                return false;
+            }
             self.state().writes += run.len() as u64;
         }
-        Ok(())
+        true
     }
 
     const fn offset(&self, block: u32) -> u64 {
@@ -315,7 +314,7 @@ mod tests {
     fn a_damaged_page_is_not_returned() {
         let scratch = Arc::new(MemoryScratch::default());
         let pages = file(&scratch).write([&[1; 10][..]].into_iter()).unwrap();
-        scratch.write(3, &[0]).unwrap();
+        assert!(scratch.write(3, &[0]));
         pages[0].read();
     }
 }

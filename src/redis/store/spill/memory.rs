@@ -1,9 +1,6 @@
 //! A scratch file in memory, for tests.
 
-use std::{
-    io,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::file::Scratch;
 
@@ -39,23 +36,23 @@ impl MemoryScratch {
 }
 
 impl Scratch for MemoryScratch {
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, bytes: &[u8]) -> bool {
         let (mut state, end) = (self.state(), offset as usize + bytes.len());
         if state.size_max.is_some_and(|size_max| end > size_max) {
-            return Err(io::ErrorKind::StorageFull.into());
+            return false;
         }
         if state.bytes.len() < end {
             state.bytes.resize(end, 0);
         }
         state.bytes[offset as usize..end].copy_from_slice(bytes);
-        Ok(())
+        true
     }
 
-    fn read(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> Result<(), String> {
         let mut state = self.state();
         state.reads += 1;
         let written = state.bytes.get(offset as usize..offset as usize + bytes.len());
-        bytes.copy_from_slice(written.ok_or(io::ErrorKind::UnexpectedEof)?);
+        bytes.copy_from_slice(written.ok_or("it lies beyond the end")?);
         Ok(())
     }
 

@@ -7,20 +7,19 @@
 //!   a pack of the elements; or for a tree its number in its database u32, and its size u64
 //! ```
 //! Trees are local to a node. A change or a snapshot never contains a tree: it contains a pack, followed by edits that
-//! make it grow. Bit 3 marks the [stub](super::cold) of a cold record, which is local too.
+//! make it grow. Bit 3 marks the [stub](super::stub) of a cold record, which is local too.
 
 use std::num::NonZeroU64;
 
 use smallvec::SmallVec;
 
-use super::cold::Stub;
+use super::stub::{STUB, Stub};
 use crate::sequence::{Pack, Sequence};
 use base::record::{Record, fields::Fields};
 
 /// Maximum size in bytes of the elements that a record holds inline. Each change copies them, once for the record and
 /// once for its undo.
 pub(super) const PACKED_SIZE_MAX: usize = 1536;
-pub(super) const STUB: u8 = 1 << 3;
 const HAS_DEADLINE: u8 = 1 << 5;
 const SEEDED: u8 = 1 << 6;
 pub(super) const TREE: u8 = 1 << 7;
@@ -88,7 +87,7 @@ impl Kind {
     }
 
     #[inline(always)]
-    pub(super) fn of_first_byte(first: u8) -> Option<Self> {
+    fn of_first_byte(first: u8) -> Option<Self> {
         let number = first & !(HAS_DEADLINE | SEEDED | TREE);
         Self::ALL.get(usize::from(number).checked_sub(1)?).copied()
     }
@@ -165,14 +164,6 @@ impl CollectionHeader {
             }
         }
     }
-}
-
-/// Returns the size of a value without a deadline, with its tree. `first` is its first byte, or 0 for a string, and
-/// `size` is that of the string or the elements.
-pub(super) const fn hot_value_size(first: u8, size: usize) -> usize {
-    let seed = if first & SEEDED == 0 { 0 } else { size_of::<u64>() };
-    let tree = if first & TREE == 0 { 0 } else { size_of::<u32>() + size_of::<u64>() };
-    if first == 0 { size } else { 1 + seed + tree + size }
 }
 
 /// Updates the size field in the encoded record of a tree.

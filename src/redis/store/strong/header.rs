@@ -2,8 +2,8 @@
 //! nothing else, so they don't depend on where a value is.
 
 use super::{
-    cold::{Stub, is_stub},
     collection::{CollectionHeader, Kind, Storage, deadline_of, stored_size},
+    stub::{Stub, is_stub},
 };
 use base::record::{Record, Version};
 

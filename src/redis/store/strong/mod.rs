@@ -10,9 +10,13 @@
 //! | `note_kind` | the numbers of all kinds of notes |
 //! | `collection` | the record of a key that is not a string |
 //! | `header` | what is known of a key without its value |
+//! | `stub` | the record that stands for a cold one |
+//! | `pages` | the pages of cold records that a database or a snapshot holds |
 //! | `database` | the records of one database |
-//! | `keys` | all databases by their numbers, and lookups in them |
-//! | `cold` | stubs, their pages, and the choice of what is spilled |
+//! | `stored` | all databases by their numbers |
+//! | `keys` | lookups in them |
+//! | `cold_reads` | the pages that those lookups have borrowed |
+//! | `spilling` | the choice of what is cold |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
 //! | `quiet` | the edits of streams that WATCH must not see |
 //! | `estimates` | the latest results of PFCOUNT |
@@ -34,7 +38,7 @@
 //! | `tables` | all of these together |
 
 mod change;
-mod cold;
+mod cold_reads;
 mod collection;
 mod database;
 mod deletions;
@@ -52,10 +56,14 @@ mod libraries;
 mod metadata;
 mod note_kind;
 mod old_values;
+mod pages;
 mod patch;
 mod quiet;
 mod saved;
 mod snapshot;
+mod spilling;
+mod stored;
+mod stub;
 mod tables;
 mod undo;
 mod unfold;
@@ -90,6 +98,7 @@ pub use metadata::Metadata;
 pub use note_kind::NoteKind;
 pub use old_values::OldValues;
 pub use snapshot::{Snapshot, SnapshotId};
+pub use spilling::Spilling;
 pub use tables::{Savepoint, Tables};
 pub use unfold::unfold;
 pub use users::LoggedUsers;

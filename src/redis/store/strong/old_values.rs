@@ -4,11 +4,11 @@ use slab::Slab;
 
 use super::{
     change::StrongDb,
-    cold::Stub,
     collection::{CollectionHeader, Storage},
     database::Found,
     keys::Keys,
     snapshot::{Snapshot, SnapshotId},
+    stub::Stub,
     undo::{Kept, Undo},
     whole::{SharedKey, SharedValue},
 };
@@ -69,7 +69,7 @@ impl OldValues {
     #[inline]
     pub(super) fn forget_undo(&mut self, keys: &mut Keys, until: u64) {
         self.undo.forget(until, |kept| match kept {
-            Kept::Flushed(old) => keys.release(old.slab_key, &mut self.garbage),
+            Kept::Flushed(old) => keys.stored.release(old.slab_key, &mut self.garbage),
             Kept::Value(value) => value.discard(&mut self.garbage.pruned),
             Kept::Library(..) | Kept::ShardState(_) | Kept::Swapped(_) => {}
         });
@@ -79,7 +79,7 @@ impl OldValues {
     #[inline(always)]
     pub(super) fn on_change(&mut self, keys: &Keys, db: StrongDb, key: Key<'_>, found: Found) {
         if !self.snapshots.is_empty() {
-            let (at, database) = ((keys.slab_key(db), key), keys.database(db));
+            let (at, database) = ((keys.stored.slab_key(db), key), keys.database(db));
             self.snapshots.iter_mut().for_each(|(_, it)| it.on_change(at, database, found));
         }
     }
@@ -88,7 +88,7 @@ impl OldValues {
     #[inline(always)]
     pub(super) fn on_store(&mut self, keys: &Keys, db: StrongDb, key: Key<'_>, version: Version) {
         if !self.snapshots.is_empty() {
-            let at = (keys.slab_key(db), key);
+            let at = (keys.stored.slab_key(db), key);
             self.snapshots.iter_mut().for_each(|(_, snapshot)| snapshot.on_store(at, version));
         }
     }
@@ -132,8 +132,8 @@ impl OldValues {
         head: CollectionHeader,
         number: usize,
     ) {
-        let tree = keys.trees_mut(keys.slab_key(db)).remove(number);
-        keys.on_tree_changed(keys.slab_key(db), tree.spared_size(), 0);
+        let tree = keys.stored.trees_mut(keys.stored.slab_key(db)).remove(number);
+        keys.stored.on_tree_changed(keys.stored.slab_key(db), tree.spared_size(), 0);
         let (record, tree) = (keys.database(db).encoded(found), SharedValue::Tree(head, tree));
         match self.recording() {
             Some(undo) => undo.keep(db, record.bytes(), Kept::Value(tree)),
@@ -144,7 +144,8 @@ impl OldValues {
     /// Keeps the page of a cold record for undo, without reading it (D4).
     #[cold]
     fn retire_stub(&mut self, keys: &mut Keys, db: StrongDb, stub: Stub) {
-        let record = keys.change_cold(keys.slab_key(db), |database| database.release(stub));
+        let record =
+            keys.stored.change_cold(keys.stored.slab_key(db), |database| database.release(stub));
         if let Some(undo) = self.recording().filter(|_| !planted(Mutant::UndoForgetsPage)) {
             undo.keep_cold(db, record);
         }

@@ -17,7 +17,6 @@ use std::{
 
 use super::{
     change::{Change, StrongDb},
-    cold::{MarkedPages, Stub},
     collection::{portable_value, tree_of},
     database::{Counts, Database, Found},
     following::Following,
@@ -26,13 +25,17 @@ use super::{
     large::{LargeChange, PendingLargeChanges},
     libraries::Library,
     metadata::Metadata,
+    pages::MarkedPages,
     saved::SavedRecords,
+    stub::Stub,
     undo::VersionedShardState,
     unfold::Unfolding,
     users::UnreadUsers,
     whole::{SharedKey, SharedValue, WholeKey},
 };
-use crate::{garbage::Garbage, key::Key, sequence::Pruned, table::fingerprint};
+use crate::{
+    arena::CELL_SIZE_MAX, garbage::Garbage, key::Key, sequence::Pruned, table::fingerprint,
+};
 use base::{
     probe::{Mutant, planted},
     record::{Encoded, Record, Version},
@@ -94,9 +97,9 @@ pub struct Snapshot {
 impl Snapshot {
     /// Starts a snapshot, which holds the databases until [`Snapshot::end`].
     pub(super) fn new(version: Version, keys: &mut Keys, metadata: &Metadata) -> Self {
-        let (slab_keys, libraries) = (keys.hold_all(), metadata.libraries());
+        let (slab_keys, libraries) = (keys.stored.hold_all(), metadata.libraries());
         let is_kept = |_: &&Arc<Library>| !planted(Mutant::SnapshotOmitsLibraries);
-        let counts = |index: usize| keys.held(slab_keys[index]).counts;
+        let counts = |index: usize| keys.stored.held(slab_keys[index]).counts;
         let has_staged = StrongDb::all().any(|db| counts(db.staging().index()).keys > 0);
         Self {
             version,
@@ -165,7 +168,7 @@ impl Snapshot {
         let trees = self.trees.into_iter().filter_map(|left| left.key.value?.into_tree());
         garbage.add_trees(trees.enumerate().collect());
         garbage.add_pages(self.marked.into_pages());
-        self.slab_keys.into_iter().for_each(|slab_key| keys.release(slab_key, garbage));
+        self.slab_keys.into_iter().for_each(|slab_key| keys.stored.release(slab_key, garbage));
     }
 
     pub(super) const fn memory(&self) -> usize {
@@ -223,7 +226,7 @@ impl Snapshot {
         let (mut marked, mut taken) = (std::mem::take(&mut self.marked), 0);
         while self.at.0 == self.db_end
             && taken < budget
-            && self.trees.len() < TREES_MAX
+            && self.trees.len() + self.kept.len() < TREES_MAX
             && let Some(cost) = marked.take(|db, read| show(self, db, read))
         {
             taken += cost;
@@ -323,7 +326,7 @@ impl Snapshot {
                     continue;
                 }
             }
-            let trees = keys.trees_mut(self.slab_keys[first.key.db.index()]);
+            let trees = keys.stored.trees_mut(self.slab_keys[first.key.db.index()]);
             if let Some(cost) = first.unshare(trees) {
                 taken += cost;
             } else if let Some(done) = self.trees.pop_front() {
@@ -402,9 +405,14 @@ impl Snapshot {
             (!snapshot.share(db, database, found)).then(|| show(WholeKey::inline(db, record)))
         });
         let left = left.saturating_sub(scanned);
-        taken
-            + scanned
-            + self.read_marked(left, |_, db, it| show(WholeKey::inline(db, it.record())))
+        let read = self.read_marked(left, |snapshot, db, read| {
+            if read.bytes().len() <= CELL_SIZE_MAX {
+                return show(WholeKey::inline(db, read.record()));
+            }
+            snapshot.kept.push_back(SharedKey::of_page(db, read));
+            left
+        });
+        taken + scanned + read
     }
 
     /// Removes a large key that the reader has reached, or that was saved before a change. Pass it to
@@ -439,7 +447,7 @@ impl Snapshot {
             && self.at.0 < self.db_end
             && let Some(db) = StrongDb::stored(self.at.0 as u8)
         {
-            let (database, slot) = (keys.held(self.slab_keys[db.index()]), self.at.1);
+            let (database, slot) = (keys.stored.held(self.slab_keys[db.index()]), self.at.1);
             let (mut next, mut last) = (database.ordered((slot, self.at.2), &mut records), None);
             taken += GROUP_COST;
             for (fingerprint, found) in records.drain(..) {

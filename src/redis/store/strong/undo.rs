@@ -6,10 +6,10 @@ use std::{collections::VecDeque, sync::Arc};
 
 use super::{
     change::{Change, StrongDb},
-    cold::ColdRecord,
-    keys::Binding,
     libraries::Library,
+    pages::ColdRecord,
     patch::Patch,
+    stored::Binding,
     whole::SharedValue,
 };
 use crate::spill::Page;

@@ -378,7 +378,11 @@ impl RaftLog {
     /// Starts a snapshot of the keys as the entries from [`crate::Feeds::poll_for_replicas`] have left them.
     pub fn begin_committed_snapshot(&mut self, tables: &mut Tables) -> SnapshotId {
         debug_assert!(self.entry.is_empty(), "changes outside an entry can't be redone");
-        self.with_committed(tables, Tables::begin_visible_snapshot)
+        self.with_committed(tables, |tables| {
+            let snapshot = tables.begin_snapshot();
+            tables.old_values.snapshot(snapshot).omit_staged();
+            snapshot
+        })
     }
 
     /// Starts a snapshot of the committed keys in `slots`. Also returns the shard state, which such a snapshot does not

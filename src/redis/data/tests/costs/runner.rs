@@ -112,8 +112,10 @@ impl Runner {
     pub(crate) fn spill_all(&mut self) {
         let sizes =
             SpillSizes { value_size_max: usize::MAX, reader_size_min: 0, ..SpillSizes::DEFAULT };
-        self.tables.spill_to(SpillFile::new(Arc::new(MemoryScratch::default()), sizes));
-        self.tables.set_hot_max(0);
+        self.tables
+            .spilling
+            .start(SpillFile::new(Arc::new(MemoryScratch::default()), sizes), &self.tables.keys);
+        self.tables.spilling.set_hot_max(0);
         while self.tables.balance() {}
     }
 

@@ -162,14 +162,14 @@ impl Pair {
     }
 }
 
-fn answered_like_in_redis(version: u64, style: Style) {
-    let Some(mut redis) = Server::start(&format!("resp{version}")) else { return };
+fn answered_like_in_redis(name: &str, host: Host, version: u64, style: Style) {
+    let Some(mut redis) = Server::start(name) else { return };
     let count = std::env::var("QUORATE_DIFFERENTIAL").ok();
     let count = count.map_or(REQUESTS, |text| text.parse().expect("a number of requests"));
     let has_recent = !redis.ask(&[words("DIGEST a")]).starts_with("-");
     redis.ask(&[words(&format!("HELLO {version}"))]);
     let mut drawing = Drawing { rng: Rng::new(version), has_recent, is_brief: false };
-    let mut pair = Pair { host: Host::new(16, version), redis, lag_ms: 1, differences: Vec::new() };
+    let mut pair = Pair { host, redis, lag_ms: 1, differences: Vec::new() };
     pair.host.context.style = style;
     for _ in 0..count {
         pair.host.context.db = drawing.db();
@@ -186,10 +186,15 @@ fn answered_like_in_redis(version: u64, style: Style) {
 
 #[test]
 fn requests_are_answered_like_in_redis_in_resp2() {
-    answered_like_in_redis(2, Style::Resp);
+    answered_like_in_redis("resp2", Host::new(16, 2), 2, Style::Resp);
 }
 
 #[test]
 fn requests_are_answered_like_in_redis_in_resp3() {
-    answered_like_in_redis(3, Style::Resp3);
+    answered_like_in_redis("resp3", Host::new(16, 3), 3, Style::Resp3);
+}
+
+#[test]
+fn requests_on_cold_values_are_answered_like_in_redis() {
+    answered_like_in_redis("cold", Host::new(16, 2).cold(), 2, Style::Resp);
 }

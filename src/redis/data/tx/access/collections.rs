@@ -312,7 +312,10 @@ impl Tx<'_> {
     /// Logs a small value anew, and a large one as a [`Change::Copy`]. `is_move` means that the deletion of `from`
     /// follows.
     pub(super) fn log_copy(&mut self, from: Key<'_>, (db, to): (StrongDb, Key<'_>), is_move: bool) {
-        let Some(found) = self.tables.find_hot(self.db, from) else { return };
+        let Some(found) = self.tables.spilling.find_hot(&mut self.tables.keys, self.db, from)
+        else {
+            return;
+        };
         let held = self.tables.keys.record(self.db, found);
         let (own, end, is_collection) = (self.db, held.expires_at_ms, held.is_collection);
         let is_whole = is_collection || !self.tables.keys.is_large(own, found);

@@ -1,12 +1,17 @@
 //! What the requests of a [`Tx`](super::Tx) add up to: the newest change that they have seen, their work, and counts.
 
 use crate::tx::waiters::Wait;
-use base::record::Version;
+use base::{
+    probe::{Mutant, planted},
+    record::Version,
+};
 
 /// The work limit of one turn: processing this many keys, or `TURN_BYTES` bytes, takes a few milliseconds. A request of
 /// a few bytes can cause that much work without it showing in the size of its reply or its changes.
 pub(super) const TURN_KEYS: usize = 75_000;
 const TURN_BYTES: usize = 32 * 1024 * 1024;
+/// A turn starts no more requests once it has waited this long for the scratch file (D7).
+const TURN_WAIT_NANOS: u64 = 5_000_000;
 
 /// The results of a `Tx`, apart from its replies and changes.
 #[derive(Debug, Default)]
@@ -27,6 +32,8 @@ pub struct Outcome {
     /// The hits and misses of the batch so far.
     pub(in crate::tx) lookups: Lookups,
     pub(in crate::tx) work: Work,
+    /// The time that the commands have waited for the scratch file. It is no part of `work`, which limits scripts.
+    pub(super) waited_nanos: u64,
     /// The time that a search has taken before its request ran again.
     pub(crate) search_nanos: u64,
 }
@@ -63,6 +70,11 @@ impl Outcome {
     #[inline]
     pub(crate) const fn end_turn(&mut self) {
         self.charge(TURN_KEYS + 1, 0);
+    }
+
+    #[inline]
+    pub(in crate::tx) fn has_waited_enough(&self) -> bool {
+        self.waited_nanos > TURN_WAIT_NANOS && !planted(Mutant::ReadsAreFree)
     }
 
     /// Whether the requests have done enough work for one turn.

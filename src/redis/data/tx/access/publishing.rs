@@ -25,9 +25,9 @@ impl Tx<'_> {
         reply: &mut ReplyWriter<'_>,
     ) -> Result<(), CommandError<'r>> {
         let before = self.changes.len();
-        let outcome = match self.tables.spill_file() {
+        let outcome = match self.tables.spilling.file() {
             None => function(self, args, reply),
-            Some(_) => self.call_spilling(function, args, reply),
+            Some(_) => super::spilling::call(self, function, args, reply),
         };
         if let Err(CommandError::Exceeded(exceeded)) = outcome {
             self.meter.exceed(exceeded);

@@ -92,8 +92,10 @@ impl Host {
             cached_pages: 2,
             ..SpillSizes::DEFAULT
         };
-        self.tables.spill_to(SpillFile::new(Arc::new(MemoryScratch::default()), sizes));
-        self.tables.set_hot_max(0);
+        self.tables
+            .spilling
+            .start(SpillFile::new(Arc::new(MemoryScratch::default()), sizes), &self.tables.keys);
+        self.tables.spilling.set_hot_max(0);
         while self.tables.balance() {}
         self
     }

@@ -97,7 +97,7 @@ fn a_key_that_is_read_often_becomes_hot() {
     let mut host = Host::new(4, 1);
     host.lead(&ask(&format!("SET key {}", job(1))));
     let mut host = host.cold();
-    host.tables.set_hot_max(u64::MAX);
+    host.tables.spilling.set_hot_max(u64::MAX);
     let is_cold = |host: &Host| host.tables.keys.headers().any(|(_, header)| header.is_cold());
     for line in ["TTL key", "TYPE key", "EXISTS key", "MEMORY USAGE key"] {
         (0..20).for_each(|_| _ = host.lead(&ask(line)));

@@ -4,37 +4,23 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::{Database, Found};
+use super::{ColdCounts, Database, Found};
 use crate::{
     arena::Handle,
     key::Key,
     sequence::{Pack, Sequence},
     spill::{Page, Reader, SpillSizes},
     strong::{
-        cold::{ColdRecord, Stub},
-        collection::{CollectionHeader, Storage, TREE},
+        collection::{CollectionHeader, Storage, TREE, tree_of},
+        header::KeyHeader,
+        pages::ColdRecord,
+        stub::{Stub, is_stub},
     },
 };
 use base::{
     probe::{Mutant, planted},
     record::{Encoded, Record, Version},
 };
-
-/// What the cold values of a database add up to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::strong) struct ColdCounts {
-    /// The part of [`Counts::resident_bytes`](super::Counts::resident_bytes) that takes no memory.
-    pub(in crate::strong) bytes: u64,
-    pub(in crate::strong) stubs: u64,
-}
-
-impl ColdCounts {
-    /// Adds what has changed from `old` to `new`.
-    pub(in crate::strong) const fn follow(&mut self, old: Self, new: Self) {
-        self.bytes = self.bytes + new.bytes - old.bytes;
-        self.stubs = self.stubs + new.stubs - old.stubs;
-    }
-}
 
 impl Database {
     /// Returns the record that `stored` stands for: itself, unless it is a stub. A cold tree has its elements inline,
@@ -106,14 +92,18 @@ impl Database {
         hashing: (u32, u64),
     ) {
         let Some((found, current)) = self.find_encoded(key) else { return };
-        let value = current.record().value.unwrap_or_default();
-        let (first, size) = match CollectionHeader::of(&current.record()) {
-            Some((_, Storage::Packed(pack))) => (value[0], pack.len()),
-            Some((_, Storage::Tree { number, .. })) => (value[0], self.trees.remove(number).size()),
-            None if current.record().is_collection => return,
-            None => (0, value.len()),
+        let (hot, value) = (current.record(), current.record().value.unwrap_or_default());
+        if is_stub(&hot) {
+            return;
+        }
+        let (first, size) =
+            (if hot.is_collection { value[0] } else { 0 }, KeyHeader::of(hot).value_size());
+        let (tree, head_size) = match tree_of(&hot) {
+            Some(number) => (Some(number), value.len() as u8),
+            None => (None, (value.len() - size) as u8),
         };
-        let stub = Stub { first, page: page.number(), index, size: size as u32 };
+        tree.into_iter().for_each(|number| _ = self.trees.remove(number));
+        let stub = Stub { first, page: page.number(), index, head_size, size: size as u32 };
         let record = Record { value: Some(&stub.encode()), is_collection: true, ..*written };
         self.put(key, Some(found), &record, hashing);
         self.pages.add(page, stub);

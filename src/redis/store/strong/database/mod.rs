@@ -4,14 +4,15 @@ use slab::Slab;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
-    cold::{RecordPages, is_stub},
     collection::{
         Collection, CollectionHeader, Storage, has_deadline, is_stream, set_tree_size, stored_size,
         tree_of,
     },
     expiry::ExpiryBounds,
     header::KeyHeader,
+    pages::RecordPages,
     patch::Patch,
+    stub::is_stub,
     whole::SharedValue,
 };
 use crate::{
@@ -32,8 +33,6 @@ use base::{
 use prefetch_index::prefetch_index;
 
 mod cold;
-
-pub(super) use cold::ColdCounts;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Database {
@@ -87,6 +86,22 @@ pub struct Totals {
     pub keys: u64,
     pub stored_bytes: u64,
     pub resident_bytes: u64,
+}
+
+/// What the cold values of a database add up to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct ColdCounts {
+    /// The part of [`Counts::resident_bytes`] that takes no memory.
+    pub(super) bytes: u64,
+    pub(super) stubs: u64,
+}
+
+impl ColdCounts {
+    /// Adds what has changed from `old` to `new`.
+    pub(super) const fn follow(&mut self, old: Self, new: Self) {
+        self.bytes = self.bytes + new.bytes - old.bytes;
+        self.stubs = self.stubs + new.stubs - old.stubs;
+    }
 }
 
 /// What the digest of a key covers.

@@ -12,6 +12,7 @@ mod searches;
 
 use std::sync::Arc;
 
+use super::change::StrongDb;
 use super::libraries::{Libraries, Library};
 use base::{
     probe::{Mutant, planted},
@@ -313,8 +314,16 @@ impl Indexes {
         self.all.is_empty()
     }
 
+    /// Notes that a key is about to change.
+    #[inline(always)]
+    pub(super) fn on_change(&mut self, db: StrongDb, key: &[u8]) {
+        if !self.is_empty() && db == StrongDb::FIRST {
+            self.on_key_changed(key);
+        }
+    }
+
     #[inline(never)]
-    pub(super) fn on_key_changed(&mut self, key: &[u8]) {
+    fn on_key_changed(&mut self, key: &[u8]) {
         if self.prefixes.iter().any(|prefix| key.starts_with(prefix)) {
             self.changed.add(key);
             self.has_work = true;

@@ -16,12 +16,14 @@ use crate::{
         features::Feature,
         following::Following,
         header::KeyHeader,
-        keys::{Binding, Keys, record},
+        keys::{Keys, record},
         libraries::Library,
         metadata::Metadata,
         old_values::OldValues,
+        pages::ColdRecord,
         patch::Patch,
         snapshot::{Snapshot, SnapshotId},
+        stored::Binding,
         undo::{Kept, UndoEntry},
         whole::{SharedValue, WholeKey},
     },
@@ -46,7 +48,7 @@ impl Tables {
             if self.features.has(Feature::Collections) {
                 prefetch_edits(&self.keys, &some, &hashed);
             }
-            if self.cold_memory() > 0 {
+            if self.keys.cold_memory() > 0 {
                 hint_values(&self.keys, &some, &hashed);
             }
             let mut hashed = hashed.iter().copied();
@@ -149,17 +151,17 @@ impl Tables {
         }
         self.save(db, key, found, record.encoded_size());
         self.announce(db, key, record.version);
-        self.on_stored(db, key, record);
-        self.keys.put(db, key, found, record)
+        self.spilling.on_stored(&self.keys, db, key, record);
+        self.keys.stored.put(db, key, found, record)
     }
 
     /// Like [`Tables::put_at`], for a string that already has its own allocation. The string is not copied.
     fn put_large(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, record: &Large) {
         self.save(db, key, found, record.bytes().len());
         self.announce(db, key, record.record().version);
-        self.on_stored(db, key, &record.record());
-        let hashing = (self.keys.slots(), self.keys.seed);
-        self.keys.change(db, |database| database.put_large(key, found, record, hashing));
+        self.spilling.on_stored(&self.keys, db, key, &record.record());
+        let hashing = (self.keys.slots(), self.keys.stored.seed);
+        self.keys.stored.change(db, |database| database.put_large(key, found, record, hashing));
     }
 
     /// Finds up to about `most` keys that have expired or have reached their deadline, in the slots that this shard
@@ -172,7 +174,7 @@ impl Tables {
         found: &mut Vec<(StrongDb, Vec<u8>)>,
     ) -> bool {
         let is_served = |slot| self.metadata.serves(slot);
-        self.keys.sweep(wall_ms, most, is_served, |db, key| found.push((db, key.to_vec())))
+        self.keys.stored.sweep(wall_ms, most, is_served, |db, key| found.push((db, key.to_vec())))
     }
 
     /// Drops all keys and all undo, before the keys of a snapshot at `version` are loaded as puts.
@@ -209,26 +211,19 @@ impl Tables {
         self.old_values.on_change(&self.keys, db, key, found);
     }
 
-    #[inline(always)]
-    fn mark_for_indexes(&mut self, db: StrongDb, key: Key<'_>) {
-        if !self.indexes.is_empty() && db == StrongDb::FIRST {
-            self.indexes.on_key_changed(key.bytes);
-        }
-    }
-
     /// Maps a database number to other records, and returns its old binding.
     fn bind(&mut self, db: StrongDb, binding: Binding) -> Binding {
         if db == StrongDb::FIRST {
             self.indexes.on_keys_replaced();
         }
-        self.keys.bind(db, binding)
+        self.keys.stored.bind(db, binding)
     }
 
     /// Tells the search indexes and the open snapshots that a key is getting a record with this version, and raises
     /// the version of the tables to it.
     #[inline(always)]
     pub(super) fn announce(&mut self, db: StrongDb, key: Key<'_>, version: Version) {
-        self.mark_for_indexes(db, key);
+        self.indexes.on_change(db, key.bytes);
         self.old_values.on_store(&self.keys, db, key, version);
         self.version = self.version.max(version);
     }
@@ -245,9 +240,9 @@ impl Tables {
             undo.record_bucket(db, key.bytes, self.keys.database(db).bucket(key, found));
         }
         self.save(db, key, Some(found), 0);
-        self.mark_for_indexes(db, key);
-        let seed = self.keys.seed;
-        self.keys.change(db, |database| database.remove(key, found, seed));
+        self.indexes.on_change(db, key.bytes);
+        let seed = self.keys.stored.seed;
+        self.keys.stored.change(db, |database| database.remove(key, found, seed));
     }
 
     /// Applies the `Change::Copy` of a string. If a repair has lost the source, the destination is deleted, because its
@@ -259,7 +254,7 @@ impl Tables {
         (other, source, copied): (StrongDb, Key<'_>, Copied),
     ) {
         self.features.add(Feature::CopiedStrings);
-        let Some(found) = self.find_hot(other, source) else {
+        let Some(found) = self.spilling.find_hot(&mut self.keys, other, source) else {
             return self.delete(db, key, version);
         };
         let current = self.keys.record(other, found);
@@ -296,8 +291,8 @@ impl Tables {
         }
         self.show_to_snapshots(other, source, found);
         let mut large = self.keys.database(other).large(found).expect("a large record").clone();
-        let seed = self.keys.seed;
-        self.keys.change(other, |database| database.remove(source, found, seed));
+        let seed = self.keys.stored.seed;
+        self.keys.stored.change(other, |database| database.remove(source, found, seed));
         let old_version = large.record().version;
         large.rename(key.bytes, version);
         self.put_large(db, key, self.keys.find(db, key), &large);
@@ -315,7 +310,7 @@ impl Tables {
         (offset, bytes): (usize, &[u8]),
         end: impl FnOnce(Option<u64>) -> Option<u64>,
     ) {
-        let found = self.find_hot(db, key);
+        let found = self.spilling.find_hot(&mut self.keys, db, key);
         let current = found.map(|found| self.keys.record(db, found));
         if current.is_some_and(|current| current.is_collection) {
             return self.skip(version);
@@ -339,11 +334,8 @@ impl Tables {
                 }
                 self.show_to_snapshots(db, key, found);
                 self.announce(db, key, patch.part.version);
-                self.keys.change(db, |database| database.patch(key, found, patch));
-                if let Some(balancer) = &mut self.balancer {
-                    let (at, database) = ((self.keys.slab_key(db), key), self.keys.database(db));
-                    balancer.on_stored(at, database, &database.encoded(found).record());
-                }
+                self.keys.stored.change(db, |database| database.patch(key, found, patch));
+                self.spilling.on_stored(&self.keys, db, key, &self.keys.record(db, found));
             }
             Some(_) | None => {
                 let old = current.and_then(|current| current.value).unwrap_or_default();
@@ -358,11 +350,11 @@ impl Tables {
 
     fn flush(&mut self, db: StrongDb, version: Version) {
         // A shard may put back the keys of slots that the flush does not apply to.
-        let empty = self.keys.add_empty(db, version, self.metadata.shard_state().is_some());
+        let empty = self.keys.stored.add_empty(db, version, self.metadata.shard_state().is_some());
         let old = self.bind(db, empty);
         match self.old_values.recording() {
             Some(undo) => undo.keep(db, &[], Kept::Flushed(old)),
-            None => self.keys.release(old.slab_key, &mut self.old_values.garbage),
+            None => self.keys.stored.release(old.slab_key, &mut self.old_values.garbage),
         }
         self.version = version;
     }
@@ -385,8 +377,11 @@ impl Tables {
     }
 
     fn swap(&mut self, [first, second]: [StrongDb; 2], version: Version) {
-        let to =
-            |db| Binding { slab_key: self.keys.slab_key(db), replaced: version, lost: version };
+        let to = |db| Binding {
+            slab_key: self.keys.stored.slab_key(db),
+            replaced: version,
+            lost: version,
+        };
         let new = [(first, to(second)), (second, to(first))];
         let [one, other] = new.map(|(db, binding)| (db, self.bind(db, binding)));
         if let Some(undo) = self.old_values.recording() {
@@ -415,19 +410,19 @@ impl Tables {
             match step {
                 UndoEntry::RestoreKept(db, _, Kept::Flushed(old)) => {
                     let new = self.bind(db, old);
-                    self.keys.release(new.slab_key, &mut self.old_values.garbage);
+                    self.keys.stored.release(new.slab_key, &mut self.old_values.garbage);
                 }
                 UndoEntry::RestoreKept(_, _, Kept::Swapped(both)) => {
                     both.into_iter().for_each(|(db, old)| _ = self.bind(db, old));
                 }
                 UndoEntry::MoveBack(db, key, to) => {
                     let key = self.keys.key(&key);
-                    self.keys.change(db, |database| database.move_back(key, to));
+                    self.keys.stored.change(db, |database| database.move_back(key, to));
                 }
                 UndoEntry::Patch(db, bytes) => {
                     let patch = Patch::decode(&bytes).expect("a patch was written there");
                     let key = self.keys.key(patch.part.key);
-                    let found = self.find_hot(db, key);
+                    let found = self.spilling.find_hot(&mut self.keys, db, key);
                     self.patch(db, key, found, &patch);
                 }
                 UndoEntry::Edit(db, key, stamp, inverse) => {
@@ -463,7 +458,15 @@ impl Tables {
                     self.put(db, self.keys.key(record.key), &record);
                 }
                 UndoEntry::RestoreCold(db, cold) => {
-                    cold.read(|read| self.restore(db, read.record()))
+                    let bytes = cold.page.read();
+                    let record = ColdRecord::within(&bytes, cold.index).record();
+                    let (key, stamp) =
+                        (self.keys.key(record.key), (record.version, record.expires_at_ms));
+                    match Collection::packed(&record).filter(|_| portable_value(&record).is_none())
+                    {
+                        Some(it) => self.put_tree((db, key), it.head, stamp, it.elements.to_tree()),
+                        None => _ = self.put(db, key, &record),
+                    }
                 }
             }
             self.balance();
@@ -476,18 +479,6 @@ impl Tables {
         }
     }
 
-    /// Stores a record that was read from a page.
-    fn restore(&mut self, db: StrongDb, record: Record<'_>) {
-        let key = self.keys.key(record.key);
-        match Collection::packed(&record).filter(|_| portable_value(&record).is_none()) {
-            Some(Collection { head, elements }) => {
-                let stamp = (record.version, record.expires_at_ms);
-                self.put_tree((db, key), head, stamp, elements.to_tree());
-            }
-            None => _ = self.put(db, key, &record),
-        }
-    }
-
     /// Undoes [`Tables::move_large`]. The destination keeps its bucket and gets an empty string, which the next undo
     /// step replaces or removes.
     fn move_large_back(
@@ -496,7 +487,10 @@ impl Tables {
         (other, source): (StrongDb, Key<'_>),
         version: Version,
     ) {
-        let large = self.find_hot(db, key).and_then(|found| self.keys.database(db).large(found));
+        let large = self
+            .spilling
+            .find_hot(&mut self.keys, db, key)
+            .and_then(|found| self.keys.database(db).large(found));
         let mut large = large.expect("it was moved there").clone();
         self.put(db, key, &Record { value: Some(&[]), ..large.record() });
         large.rename(source.bytes, version);
@@ -516,13 +510,6 @@ impl Tables {
     pub fn begin_snapshot(&mut self) -> SnapshotId {
         let snapshot = Snapshot::new(self.version, &mut self.keys, &self.metadata);
         SnapshotId(self.old_values.snapshots.insert(snapshot))
-    }
-
-    /// Like [`Tables::begin_snapshot`], without the staging databases.
-    pub fn begin_visible_snapshot(&mut self) -> SnapshotId {
-        let snapshot = self.begin_snapshot();
-        self.old_values.snapshot(snapshot).omit_staged();
-        snapshot
     }
 
     /// Passes about `size` more bytes of a snapshot to `show`, as the changes that rebuild its keys: puts, and edits of

@@ -29,6 +29,18 @@ const INVERSE_SIZE_MAX: usize = 1 << 30;
 type Packed = SmallVec<[u8; 2048]>;
 
 impl Tables {
+    /// Looks up a collection for an edit, and loads it if its record is cold. Returns `None` if the key is absent or
+    /// holds a string.
+    #[inline(always)]
+    pub fn edited(&mut self, db: StrongDb, key: Key<'_>) -> Option<EditTarget> {
+        match self.keys.edited(db, key) {
+            None if self.spilling.file().is_some() => {
+                self.spilling.load_collection(&mut self.keys, db, key)
+            }
+            target => target,
+        }
+    }
+
     /// Stores a new collection. Returns its encoded record, and whether that contains the elements that `steps` create.
     /// If they are too large to be packed inline, the collection is stored empty.
     pub fn create(
@@ -110,11 +122,11 @@ impl Tables {
     ) {
         self.show_to_snapshots(db, key, current.found);
         self.announce(db, key, stamp.0);
-        let (database, totals) = self.keys.for_edit(db);
+        let (database, totals) = self.keys.stored.for_edit(db);
         let tree = &mut database.trees[number];
         let OldValues { undo, keeps_undo, garbage, .. } = &mut self.old_values;
         let (old, pruned, mut copy) = (tree.size() as u64, &mut garbage.pruned, None);
-        let before = self.balancer.is_some().then(|| (tree.hot_size(), tree.spared_size()));
+        let before = self.spilling.before_edit(tree);
         if *keeps_undo {
             let removes_many = removed > INVERTED_MAX && removed > current.len / COPIED_PART;
             undo.record_edit(db, (key.bytes, current.stamp), |inverse| {
@@ -144,30 +156,16 @@ impl Tables {
         } else {
             let value = &mut SmallVec::<[u8; 32]>::new();
             current.head.value(Storage::Tree { number, size }, value);
-            self.keys.put(db, key, Some(current.found), &record(key, stamp, value, true));
+            self.keys.stored.put(db, key, Some(current.found), &record(key, stamp, value, true));
         }
         if let Some(before) = before {
-            self.on_tree_edited((db, key, stamp.0), (current.head.kind, number), before);
+            self.spilling.on_edited(
+                &mut self.keys,
+                (db, key, stamp.0),
+                (current.head.kind, number),
+                before,
+            );
         }
-    }
-
-    /// Tells the balancer of an edit. The tree had the hot size `hot` and the spared size `spared` before it.
-    #[inline(never)]
-    fn on_tree_edited(
-        &mut self,
-        (db, key, version): (StrongDb, Key<'_>, Version),
-        (kind, number): (Kind, usize),
-        (hot, spared): (usize, usize),
-    ) {
-        let slab_key = self.keys.slab_key(db);
-        let tree = &mut self.keys.trees_mut(slab_key)[number];
-        tree.end_edit();
-        if let Some(balancer) = &mut self.balancer {
-            let growth = tree.hot_size().saturating_sub(hot);
-            balancer.on_edited((slab_key, key), version, (kind, number, tree), growth);
-        }
-        let now = tree.spared_size();
-        self.keys.on_tree_changed(slab_key, spared, now);
     }
 
     /// Applies a `Change::Deadline`.
@@ -192,7 +190,8 @@ impl Tables {
         (to, version): ((StrongDb, Key<'_>), Version),
         new_head: impl FnOnce(CollectionHeader) -> Option<CollectionHeader>,
     ) {
-        let found = self.find_hot(db, self.keys.key(key));
+        let key = self.keys.key(key);
+        let found = self.spilling.find_hot(&mut self.keys, db, key);
         let current = found.map(|found| self.keys.record(db, found));
         let current = current.filter(|current| Base::of(current.version) == base);
         let source = current.and_then(|current| {
@@ -221,8 +220,8 @@ impl Tables {
         tree: Tree,
     ) {
         let (value, size) = (&mut SmallVec::<[u8; 32]>::new(), tree.size() as u64);
-        self.keys.on_tree_changed(self.keys.slab_key(db), 0, tree.spared_size());
-        let number = self.keys.trees_mut(self.keys.slab_key(db)).insert(tree);
+        self.keys.stored.on_tree_changed(self.keys.stored.slab_key(db), 0, tree.spared_size());
+        let number = self.keys.stored.trees_mut(self.keys.stored.slab_key(db)).insert(tree);
         head.value(Storage::Tree { number, size }, value);
         self.put(db, key, &record(key, stamp, value, true));
     }

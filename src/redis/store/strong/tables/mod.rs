@@ -5,13 +5,13 @@ use std::hash::{Hash, Hasher};
 
 use super::{
     change::StrongDb,
-    cold::Balancer,
     estimates::Estimates,
     features::Features,
     indexes::{IndexLimits, Indexes},
     keys::Keys,
     metadata::Metadata,
     old_values::OldValues,
+    spilling::{Round, Spilling},
 };
 use crate::{key::Key, sequence::Tree};
 use base::{record::Version, time::Instant};
@@ -19,7 +19,6 @@ use search::Cursors;
 
 mod apply;
 mod collections;
-mod spilling;
 
 #[derive(Clone, Debug)]
 pub struct Tables {
@@ -33,8 +32,7 @@ pub struct Tables {
     pub cursors: Cursors,
     /// Their contents change only in [`Tables::update_indexes`].
     pub indexes: Indexes,
-    /// `None` unless values may be spilled.
-    balancer: Option<Box<Balancer>>,
+    pub spilling: Spilling,
     /// The version of the last change.
     version: Version,
     /// A scratch tree in which small collections are edited.
@@ -61,7 +59,7 @@ impl Tables {
             estimates: Estimates::default(),
             cursors: Cursors::default(),
             indexes: Indexes::default(),
-            balancer: None,
+            spilling: Spilling::default(),
             version: Version::NONE,
             scratch: Tree::default(),
             skipped: 0,
@@ -77,7 +75,7 @@ impl Tables {
     /// tables that it gets have no indexes.
     pub fn update_indexes<T>(&mut self, update: impl FnOnce(&Self, &mut Indexes) -> T) -> T {
         let mut indexes = std::mem::take(&mut self.indexes);
-        indexes.follow(self.metadata.libraries(), self.keys.seed);
+        indexes.follow(self.metadata.libraries(), self.keys.stored.seed);
         let outcome = update(self, &mut indexes);
         indexes.on_updated(self.keys.counts(StrongDb::FIRST).keys as usize, self.memory());
         self.indexes = indexes;
@@ -111,6 +109,25 @@ impl Tables {
         keys + self.metadata.libraries().size() as u64 + self.indexes.memory()
     }
 
+    /// Returns the part of [`Tables::memory`] that is not in the scratch file, and what it takes to choose among it.
+    #[inline]
+    #[must_use]
+    pub fn hot_memory(&self) -> u64 {
+        self.memory() - self.keys.cold_memory() + self.spilling.memory()
+    }
+
+    /// Frees the pages that lookups have borrowed, and spills what has become hot and a batch more, while the hot bytes
+    /// exceed their limit. Returns whether another call would spill more.
+    #[inline(always)]
+    pub fn balance(&mut self) -> bool {
+        if self.spilling.file().is_none() {
+            return false;
+        }
+        let others = self.memory() - self.keys.totals().resident_bytes;
+        let round = Round { others, has_snapshot: !self.old_values.snapshots.is_empty() };
+        self.spilling.balance(&mut self.keys, round)
+    }
+
     /// Returns the number of bytes that undo, snapshots and paused searches hold.
     #[must_use]
     pub fn overhead(&self) -> usize {
@@ -132,7 +149,9 @@ impl Tables {
     /// # Panics
     /// If counts are wrong, or memory leaks.
     pub fn check(&self) {
-        self.keys.check(!self.old_values.snapshots.is_empty() || self.old_values.undo.size() > 0);
+        self.keys
+            .stored
+            .check(!self.old_values.snapshots.is_empty() || self.old_values.undo.size() > 0);
     }
 }
 

@@ -28,7 +28,7 @@ impl Group {
         Self {
             leader,
             follower: Tables::new(4, 1),
-            replica: Host::new(4, 2),
+            replica: Host::new(4, 2).cold(),
             logged: 0,
             propagated: Vec::new(),
         }

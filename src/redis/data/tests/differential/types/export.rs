@@ -138,7 +138,8 @@ fn whole_file(host: &mut Host, options: FileOptions) -> Vec<u8> {
 #[test]
 fn a_file_has_the_keys_of_one_moment_whatever_is_written_and_undone_meanwhile() {
     for seed in 0..12 {
-        let (mut host, rng) = (filled([1, 4, 64][seed as usize % 3], seed), &mut Rng::new(seed));
+        let (host, rng) = (filled([1, 4, 64][seed as usize % 3], seed), &mut Rng::new(seed));
+        let mut host = if seed % 4 == 3 { host.cold() } else { host };
         // Some fields expire for good. `key1` is due, and stays in the tables.
         host.wall_ms += 2000 * seed;
         run(&mut host, &["HLEN", "expiring"]);

@@ -29,8 +29,8 @@ const SMALL: SpillSizes = SpillSizes {
 fn spilling(sizes: SpillSizes, hot_max: u64) -> (Tables, Arc<SpillFile>, Arc<MemoryScratch>) {
     let (mut tables, scratch) = (Tables::new(4, 1), Arc::new(MemoryScratch::default()));
     let file = SpillFile::new(scratch.clone(), sizes);
-    tables.spill_to(Arc::clone(&file));
-    tables.set_hot_max(hot_max);
+    tables.spilling.start(Arc::clone(&file), &tables.keys);
+    tables.spilling.set_hot_max(hot_max);
     (tables, file, scratch)
 }
 
@@ -167,12 +167,16 @@ fn behave_alike(seed: u64) -> bool {
             }
         }
         cold.end_snapshot(snapshot);
-        cold.set_hot_max([0, 30_000][rng.below(2) as usize]);
+        cold.spilling.set_hot_max([0, 30_000][rng.below(2) as usize]);
         [&cold, &copy].into_iter().for_each(Tables::check);
         while !cold.old_values.garbage.is_empty() {
             cold.old_values.garbage.free_some();
         }
-        assert_eq!(file.stats().used_bytes, cold.referenced_page_bytes(), "seed {seed}");
+        assert_eq!(
+            file.stats().used_bytes,
+            cold.spilling.referenced_page_bytes(&cold.keys),
+            "seed {seed}"
+        );
         if copy.digest() != expected {
             return false;
         }
@@ -210,7 +214,7 @@ fn a_backlog_stays_within_the_limit_and_counts_with_its_full_size() {
     }
     assert_eq!((cold.memory(), cold.keys.totals()), (hot.memory(), hot.keys.totals()));
     assert_eq!(file.stats().reads, 0);
-    assert!(file.stats().used_bytes < cold.cold_memory() * 3 / 2);
+    assert!(file.stats().used_bytes < cold.keys.cold_memory() * 3 / 2);
 }
 
 #[test]
@@ -290,9 +294,12 @@ fn values_stay_hot_while_the_file_is_full() {
     let (mut tables, file, scratch) = spilling(SpillSizes::DEFAULT, 0);
     scratch.set_size_max(0);
     (0..100).for_each(|number| set(&mut tables, number, 1000));
-    assert_eq!((tables.cold_memory(), file.stats().is_full, tables.balance()), (0, true, false));
+    assert_eq!(
+        (tables.keys.cold_memory(), file.stats().is_full, tables.balance()),
+        (0, true, false)
+    );
     scratch.set_size_max(usize::MAX);
-    tables.set_hot_max(0);
+    tables.spilling.set_hot_max(0);
     while tables.balance() {}
     assert!(tables.keys.headers().all(|(_, header)| header.is_cold()) && !file.stats().is_full);
 }

@@ -8,8 +8,8 @@ use std::{
     sync::Arc,
 };
 
-use super::stub::Stub;
-use crate::{spill::Page, strong::change::StrongDb};
+use super::{change::StrongDb, stub::Stub};
+use crate::spill::Page;
 use base::record::Encoded;
 
 /// Maximum number of records in a page: one for each bit of a snapshot's mask.
@@ -23,7 +23,7 @@ const READ_AHEAD_PERIOD: u64 = 4;
 
 /// The pages of one database, by their numbers.
 #[derive(Clone, Debug, Default)]
-pub(in crate::strong) struct RecordPages {
+pub(super) struct RecordPages {
     all: BTreeMap<u64, RecordPage>,
     /// The pages that have lost more than half of their values.
     sparse: BTreeSet<u64>,
@@ -39,21 +39,23 @@ struct RecordPage {
 
 /// A record in the file, which stays there while this exists.
 #[derive(Clone, Debug)]
-pub(in crate::strong) struct ColdRecord {
-    pub(in crate::strong) page: Arc<Page>,
-    pub(in crate::strong) index: u8,
+pub(super) struct ColdRecord {
+    pub(super) page: Arc<Page>,
+    pub(super) index: u8,
 }
 
 /// The cold records that a snapshot has yet to emit.
 #[derive(Clone, Debug, Default)]
-pub(in crate::strong) struct MarkedPages {
+pub(super) struct MarkedPages {
     /// By the number of the page and the database: the page, and a bit for each marked record.
     all: BTreeMap<(u64, StrongDb), (Arc<Page>, u64)>,
+    /// The page that is being emitted: its database, its bytes, and the marks that are left. Never without one.
+    current: Option<(StrongDb, Arc<[u8]>, u64)>,
     taken: u64,
 }
 
 /// Iterates over the records in the bytes of a page.
-pub(in crate::strong) fn records_in(mut bytes: &[u8]) -> impl Iterator<Item = Encoded<'_>> {
+pub(super) fn records_in(mut bytes: &[u8]) -> impl Iterator<Item = Encoded<'_>> {
     std::iter::from_fn(move || {
         let encoded = (!bytes.is_empty()).then(|| Encoded::at_start_of(bytes))?;
         bytes = &bytes[encoded.bytes().len()..];
@@ -62,14 +64,14 @@ pub(in crate::strong) fn records_in(mut bytes: &[u8]) -> impl Iterator<Item = En
 }
 
 impl RecordPages {
-    pub(in crate::strong) fn add(&mut self, page: &Arc<Page>, stub: Stub) {
+    pub(super) fn add(&mut self, page: &Arc<Page>, stub: Stub) {
         let new = || RecordPage { page: Arc::clone(page), live: 0, written: 0 };
         let own = self.all.entry(stub.page).or_insert_with(new);
         (own.live, own.written) = (own.live + stub.size, own.written + stub.size);
     }
 
     /// Notes that a stub is gone, and returns its record.
-    pub(in crate::strong) fn remove(&mut self, stub: Stub) -> ColdRecord {
+    pub(super) fn remove(&mut self, stub: Stub) -> ColdRecord {
         let own = self.all.get_mut(&stub.page).expect("a stub has its page");
         own.live -= stub.size;
         let record = ColdRecord { page: Arc::clone(&own.page), index: stub.index };
@@ -82,12 +84,12 @@ impl RecordPages {
         record
     }
 
-    pub(in crate::strong) fn page(&self, stub: Stub) -> &Arc<Page> {
+    pub(super) fn page(&self, stub: Stub) -> &Arc<Page> {
         &self.all[&stub.page].page
     }
 
     /// Like [`RecordPages::page`], for a read. Reads ahead if the page before it has just been read.
-    pub(in crate::strong) fn page_to_read(&self, stub: Stub) -> &Page {
+    pub(super) fn page_to_read(&self, stub: Stub) -> &Page {
         let page = self.page(stub);
         if stub.page % READ_AHEAD_PERIOD == 0 && !page.was_read(stub.page) {
             // A queue's workers have deleted or loaded the records of the pages that they have passed.
@@ -101,22 +103,22 @@ impl RecordPages {
     }
 
     /// Returns the oldest page that has lost more than half of its values.
-    pub(in crate::strong) fn sparse(&self) -> Option<&Arc<Page>> {
+    pub(super) fn sparse(&self) -> Option<&Arc<Page>> {
         Some(&self.all[self.sparse.first()?].page)
     }
 
-    pub(in crate::strong) fn iter(&self) -> impl Iterator<Item = &Page> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Page> {
         self.all.values().map(|own| &*own.page)
     }
 
     /// Consumes the set, and returns its pages for the caller to free.
-    pub(in crate::strong) fn into_pages(self) -> Vec<Arc<Page>> {
+    pub(super) fn into_pages(self) -> Vec<Arc<Page>> {
         self.all.into_values().map(|own| own.page).collect()
     }
 
     /// # Panics
     /// Unless `stubs` are exactly those that refer to these pages.
-    pub(in crate::strong) fn check(&self, stubs: impl Iterator<Item = Stub>) {
+    pub(super) fn check(&self, stubs: impl Iterator<Item = Stub>) {
         let mut live = BTreeMap::new();
         stubs.for_each(|stub| *live.entry(stub.page).or_insert(0) += stub.size);
         assert!(live.into_iter().eq(self.all.iter().map(|(number, own)| (*number, own.live))));
@@ -125,45 +127,52 @@ impl RecordPages {
 }
 
 impl ColdRecord {
-    /// Reads the record, and passes it to `visit`.
-    pub(in crate::strong) fn read<T>(&self, visit: impl FnOnce(Encoded<'_>) -> T) -> T {
-        visit(Self::within(&self.page.read(), self.index))
-    }
-
     /// Returns the record with this index in the bytes of its page.
-    pub(in crate::strong) fn within(bytes: &[u8], index: u8) -> Encoded<'_> {
+    pub(super) fn within(bytes: &[u8], index: u8) -> Encoded<'_> {
         records_in(bytes).nth(index.into()).expect("a stub has its record")
     }
 }
 
 impl MarkedPages {
-    pub(in crate::strong) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty() && self.current.is_none()
     }
 
-    pub(in crate::strong) fn mark(&mut self, db: StrongDb, pages: &RecordPages, stub: Stub) {
+    pub(super) fn mark(&mut self, db: StrongDb, pages: &RecordPages, stub: Stub) {
         let new = || (Arc::clone(pages.page(stub)), 0);
         self.all.entry((stub.page, db)).or_insert_with(new).1 |= 1 << stub.index;
     }
 
-    /// Reads the oldest page, and passes its marked records to `show`, which returns the cost of each. Returns the cost
-    /// of the page, or `None` if none is left.
-    pub(in crate::strong) fn take(
+    /// Passes the next marked record to `show`, which returns its cost. Returns that and the cost of reading its page, or
+    /// `None` if no record is left.
+    pub(super) fn take(
         &mut self,
-        mut show: impl FnMut(StrongDb, Encoded<'_>) -> usize,
+        show: impl FnOnce(StrongDb, Encoded<'_>) -> usize,
     ) -> Option<usize> {
-        if self.taken % (SNAPSHOT_AHEAD_PAGES as u64 / READ_AHEAD_PERIOD) == 0 {
-            Page::hint(self.all.values().take(SNAPSHOT_AHEAD_PAGES).map(|(page, _)| &**page));
-        }
-        let ((_, db), (page, mask)) = self.all.pop_first()?;
-        self.taken += 1;
-        let bytes = page.read();
-        let marked = records_in(&bytes).enumerate().filter(|(index, _)| mask >> index & 1 == 1);
-        Some(marked.map(|(_, encoded)| show(db, encoded)).sum::<usize>().max(page.size()))
+        let (db, bytes, mask, unmarked) = match self.current.take() {
+            Some((db, bytes, mask)) => (db, bytes, mask, 0),
+            None => {
+                if self.taken % (SNAPSHOT_AHEAD_PAGES as u64 / READ_AHEAD_PERIOD) == 0 {
+                    Page::hint(
+                        self.all.values().take(SNAPSHOT_AHEAD_PAGES).map(|(page, _)| &**page),
+                    );
+                }
+                let ((_, db), (page, mask)) = self.all.pop_first()?;
+                let bytes = page.read();
+                let others = records_in(&bytes).enumerate().filter(|(at, _)| mask >> at & 1 == 0);
+                let unmarked = others.map(|(_, other)| other.bytes().len()).sum();
+                self.taken += 1;
+                (db, bytes, mask, unmarked)
+            }
+        };
+        let cost = unmarked + show(db, ColdRecord::within(&bytes, mask.trailing_zeros() as u8));
+        let left = mask & (mask - 1);
+        self.current = (left != 0).then_some((db, bytes, left));
+        Some(cost)
     }
 
     /// Consumes the set, and returns its pages for the caller to free.
-    pub(in crate::strong) fn into_pages(self) -> Vec<Arc<Page>> {
+    pub(super) fn into_pages(self) -> Vec<Arc<Page>> {
         self.all.into_values().map(|(page, _)| page).collect()
     }
 }

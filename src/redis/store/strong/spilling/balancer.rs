@@ -6,19 +6,17 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{
-    pages::{RECORDS_MAX, records_in},
-    stub::Stub,
-    write_order::{Write, WriteOrder},
-};
+use super::write_order::{Write, WriteOrder};
 use crate::{
     key::Key,
-    sequence::{Spilling, Tree},
+    sequence::{Spill, Tree},
     spill::SpillFile,
     strong::{
         collection::{CollectionHeader, Kind, Storage, has_deadline, tree_of},
         database::{Database, Found},
-        keys::Keys,
+        pages::{RECORDS_MAX, records_in},
+        stored::Stored,
+        stub::Stub,
     },
 };
 use base::record::{Record, Version};
@@ -37,8 +35,8 @@ const BATCHES_PER_PAGE_MAX: usize = 8;
 const SHORT_LEN_MAX: u64 = 256;
 
 #[derive(Clone, Debug)]
-pub(in crate::strong) struct Balancer {
-    pub(in crate::strong) file: Arc<SpillFile>,
+pub(super) struct Balancer {
+    pub(super) file: Arc<SpillFile>,
     hot_max: u64,
     order: WriteOrder,
     /// Number of writes since the queue was last shortened.
@@ -69,33 +67,33 @@ enum Progress {
 }
 
 impl Balancer {
-    /// Starts with the values that `keys` already hold.
-    pub(in crate::strong) fn new(file: Arc<SpillFile>, keys: &Keys) -> Self {
+    /// Starts with the values that `stored` already holds.
+    pub(super) fn new(file: Arc<SpillFile>, stored: &Stored) -> Self {
         let (order, busy) = Default::default();
         let (hot_max, last_hot) = (u64::MAX, 0);
         let mut new =
             Self { file, hot_max, order, new_writes: 0, busy, last_hot, is_resting: false };
-        for (slab_key, database) in keys.all_held() {
+        for (slab_key, database) in stored.all_held() {
             for record in database.records().map(|encoded| encoded.record()) {
-                new.on_stored((slab_key, keys.key(record.key)), database, &record);
+                new.on_stored((slab_key, stored.key(record.key)), database, &record);
             }
         }
         new
     }
 
-    pub(in crate::strong) fn set_hot_max(&mut self, hot_max: u64, hot: u64) {
+    pub(super) fn set_hot_max(&mut self, hot_max: u64) {
         (self.hot_max, self.is_resting) = (hot_max, false);
-        if hot <= hot_max {
+        if self.last_hot <= hot_max {
             self.file.forget_failure();
         }
     }
 
-    pub(in crate::strong) const fn memory(&self) -> u64 {
+    pub(super) const fn memory(&self) -> u64 {
         self.order.memory()
     }
 
     /// Notes a record that has been written or loaded.
-    pub(in crate::strong) fn on_stored(
+    pub(super) fn on_stored(
         &mut self,
         at: (usize, Key<'_>),
         database: &Database,
@@ -113,7 +111,7 @@ impl Balancer {
     }
 
     /// Notes the edit of a tree, by which `growth` bytes have become hot.
-    pub(in crate::strong) fn on_edited(
+    pub(super) fn on_edited(
         &mut self,
         at: (usize, Key<'_>),
         version: Version,
@@ -137,44 +135,44 @@ impl Balancer {
 
     /// Spills as much as has become hot since the last round, and a batch more, while the hot bytes exceed their limit
     /// (D3). Returns whether another round would spill more.
-    pub(in crate::strong) fn run(&mut self, keys: &mut Keys, round: Round) -> bool {
+    pub(super) fn run(&mut self, stored: &mut Stored, round: Round) -> bool {
         if self.new_writes > 0 {
-            self.drop_stale(keys);
+            self.drop_stale(stored);
         }
-        let hot = |own: &Self, keys: &Keys| keys.hot_bytes() + round.others + own.memory();
+        let hot = |own: &Self, stored: &Stored| stored.hot_bytes() + round.others + own.memory();
         let batch = self.file.sizes.batch_size as u64;
-        let goal = self.last_hot.min(hot(self, keys)).saturating_sub(batch).max(self.hot_max);
+        let goal = self.last_hot.min(hot(self, stored)).saturating_sub(batch).max(self.hot_max);
         let mut progress = if self.is_resting { Progress::Refused } else { Progress::Made };
-        while progress == Progress::Made && hot(self, keys) > goal {
-            let is_far_above = hot(self, keys) - self.hot_max > self.hot_max / TOLERATED_PART;
-            progress = self.spill_busy(0, keys, round.has_snapshot && !is_far_above);
+        while progress == Progress::Made && hot(self, stored) > goal {
+            let is_far_above = hot(self, stored) - self.hot_max > self.hot_max / TOLERATED_PART;
+            progress = self.spill_busy(0, stored, round.has_snapshot && !is_far_above);
             if progress == Progress::NothingLeft {
-                progress = self.spill_oldest(keys, self.hot_max / RECENT_PART);
+                progress = self.spill_oldest(stored, self.hot_max / RECENT_PART);
             }
             if progress == Progress::NothingLeft && is_far_above {
-                progress = self.spill_busy(1, keys, false);
+                progress = self.spill_busy(1, stored, false);
             }
         }
-        (self.last_hot, self.is_resting) = (hot(self, keys), progress == Progress::Refused);
+        (self.last_hot, self.is_resting) = (hot(self, stored), progress == Progress::Refused);
         progress == Progress::Made && self.last_hot > self.hot_max
     }
 
     /// Keeps the queue in proportion to the hot values, however often keys are overwritten.
-    fn drop_stale(&mut self, keys: &mut Keys) {
-        let excess = |order: &WriteOrder, keys: &Keys, factor: u64| {
+    fn drop_stale(&mut self, stored: &mut Stored) {
+        let excess = |order: &WriteOrder, stored: &Stored, factor: u64| {
             let len = order.len() as u64;
             len > factor * SHORT_LEN_MAX
-                && (len > factor * keys.hot_keys() || order.size() > factor * keys.hot_bytes())
+                && (len > factor * stored.hot_keys() || order.size() > factor * stored.hot_bytes())
         };
         for _ in 0..STALE_FACTOR * std::mem::take(&mut self.new_writes) {
-            if !excess(&self.order, keys, STALE_FACTOR) {
+            if !excess(&self.order, stored, STALE_FACTOR) {
                 return;
             }
             // Each undo adds an entry with the old version. Those become stale only when their key is cold.
-            if excess(&self.order, keys, 2 * STALE_FACTOR) && !self.is_resting {
-                self.is_resting = self.spill_oldest(keys, 0) == Progress::Refused;
+            if excess(&self.order, stored, 2 * STALE_FACTOR) && !self.is_resting {
+                self.is_resting = self.spill_oldest(stored, 0) == Progress::Refused;
             } else if let Some(write) = self.order.pop()
-                && find(keys, write).is_some()
+                && find(stored, write).is_some()
             {
                 self.order.push(write);
             }
@@ -182,12 +180,12 @@ impl Balancer {
     }
 
     /// Spills some leaves of a tree in `busy[kind]`.
-    fn spill_busy(&mut self, kind: usize, keys: &mut Keys, skips_shared: bool) -> Progress {
+    fn spill_busy(&mut self, kind: usize, stored: &mut Stored, skips_shared: bool) -> Progress {
         while let Some(&(slab_key, number)) = self.busy[kind].first() {
-            let tree = keys.try_held(slab_key).and_then(|database| database.trees.get(number));
+            let tree = stored.try_held(slab_key).and_then(|database| database.trees.get(number));
             if tree.is_some_and(|tree| tree.hot_size() > self.file.sizes.tree_hot_max) {
-                let how = Spilling { file: &self.file, skips_shared };
-                match keys.spill_tree(slab_key, number, how) {
+                let how = Spill { file: &self.file, skips_shared };
+                match stored.spill_tree(slab_key, number, how) {
                     None => return Progress::Refused,
                     Some(0) => {}
                     Some(_) => return Progress::Made,
@@ -200,7 +198,7 @@ impl Balancer {
 
     /// Spills a page of the oldest records, and the leaves of the larger trees among them. Begins none among the latest
     /// `kept` bytes of writes.
-    fn spill_oldest(&mut self, keys: &mut Keys, kept: u64) -> Progress {
+    fn spill_oldest(&mut self, stored: &mut Stored, kept: u64) -> Progress {
         let (sizes, mut page, mut writes) = (self.file.sizes, Vec::new(), Vec::new());
         // The bytes of leaves and of stale entries that are gone.
         let mut freed = 0;
@@ -209,8 +207,8 @@ impl Balancer {
             && let Some(write) = self.order.front()
             && (!page.is_empty() || self.order.size() - u64::from(write.size) >= kept)
         {
-            if let Some((slab_key, found)) = find(keys, write) {
-                let (database, start) = (keys.held(slab_key), page.len());
+            if let Some((slab_key, found)) = find(stored, write) {
+                let (database, start) = (stored.held(slab_key), page.len());
                 if database.write_whole(found, sizes, &mut page) {
                     if start > 0 && page.len() > sizes.page_size {
                         page.truncate(start);
@@ -218,8 +216,8 @@ impl Balancer {
                     }
                     writes.push(write);
                 } else if let Some(number) = tree_of(&database.encoded(found).record()) {
-                    let how = Spilling { file: &self.file, skips_shared: false };
-                    let Some(spilled) = keys.spill_tree(slab_key, number, how) else {
+                    let how = Spill { file: &self.file, skips_shared: false };
+                    let Some(spilled) = stored.spill_tree(slab_key, number, how) else {
                         return self.put_back(writes);
                     };
                     freed += spilled;
@@ -238,9 +236,9 @@ impl Balancer {
             return self.put_back(writes);
         };
         for (index, (write, encoded)) in writes.into_iter().zip(records_in(&page)).enumerate() {
-            keys.make_cold(write.database.into(), &encoded.record(), (&written[0], index as u8));
+            stored.make_cold(write.database.into(), &encoded.record(), (&written[0], index as u8));
         }
-        self.compact(keys);
+        self.compact(stored);
         Progress::Made
     }
 
@@ -252,42 +250,42 @@ impl Balancer {
 
     /// Loads the records that are left in a sparse page, if such pages waste much of the file. One call for each page
     /// that is written keeps the file within about twice the cold bytes.
-    fn compact(&mut self, keys: &mut Keys) {
-        let cold = keys.cold_bytes();
+    fn compact(&mut self, stored: &mut Stored) {
+        let cold = stored.cold_bytes();
         if self.file.stats().used_bytes <= cold + cold / 2 {
             return;
         }
         let sparse =
-            keys.all_held().find_map(|(at, it)| Some((at, Arc::clone(it.pages.sparse()?))));
+            stored.all_held().find_map(|(at, it)| Some((at, Arc::clone(it.pages.sparse()?))));
         let Some((slab_key, page)) = sparse else { return };
         for (index, encoded) in records_in(&page.read()).enumerate() {
-            let (key, database) = (keys.key(encoded.key()), keys.held(slab_key));
+            let (key, database) = (stored.key(encoded.key()), stored.held(slab_key));
             if let Some((found, current)) = database.find_encoded(key)
                 && let Some(stub) = Stub::of(&current.record())
                 && (stub.page, usize::from(stub.index)) == (page.number(), index)
             {
-                self.load(keys, (slab_key, key), found);
+                self.load(stored, (slab_key, key), found);
             }
         }
     }
 
     /// Makes the stub at `found` hot, and returns the location of the record.
-    pub(in crate::strong) fn load(
+    pub(super) fn load(
         &mut self,
-        keys: &mut Keys,
+        stored: &mut Stored,
         at: (usize, Key<'_>),
         found: Found,
     ) -> Found {
-        let (found, database) = (keys.make_hot(at, found), keys.held(at.0));
+        let (found, database) = (stored.make_hot(at, found), stored.held(at.0));
         self.on_stored(at, database, &database.encoded(found).record());
         found
     }
 }
 
 /// Returns the slab key of the database and the record of a write, unless its entry is stale.
-fn find(keys: &Keys, write: Write) -> Option<(usize, Found)> {
+fn find(stored: &Stored, write: Write) -> Option<(usize, Found)> {
     let slab_key = write.database.into();
-    let mut all = keys.try_held(slab_key)?.with_fingerprint(write.slot.into(), write.fingerprint);
+    let mut all = stored.try_held(slab_key)?.with_fingerprint(write.slot.into(), write.fingerprint);
     let is_it =
         |record: Record<'_>| write.has_version(record.version) && Stub::of(&record).is_none();
     all.find(|(_, current)| is_it(current.record())).map(|(found, _)| (slab_key, found))

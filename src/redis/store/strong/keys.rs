@@ -1,31 +1,28 @@
 //! [`Keys`] has the records of all strong databases, and what WATCH must know of their past. Other crates look keys
 //! up here, but change them through `Tables`, which first saves the old values.
 //!
-//! A database number is *bound* to a `Database`, so that a flush or swap takes constant time. A flushed `Database`
-//! stays until undo and all snapshots have released it.
-//!
-//! A lookup of a cold value borrows its page from [`Keys::reader`], which keeps it until the next command or turn.
+//! A lookup of a cold value borrows its page from a reader, which keeps it until [`Keys::release_pages`].
 //! Whoever reads many keys takes their headers, or passes a reader of its own for each.
 
 use arrayvec::ArrayVec;
-use slab::Slab;
 
 use super::{
     change::StrongDb,
-    cold::Stub,
+    cold_reads::ColdReads,
     collection::{Collection, CollectionHeader, Kind, Storage},
-    database::{ColdCounts, Counts, Coverage, Database, EXPIRED_COST, Found, Totals},
+    database::{Counts, Coverage, Database, Found, Totals},
     deletions::Deletions,
     header::KeyHeader,
     quiet::QuietEdits,
+    stored::{Binding, Stored},
+    stub::Stub,
     whole::{SharedKey, WholeKey},
 };
 use crate::{
     cursor::PageCursor,
-    garbage::Garbage,
     key::{Key, PREFETCH_MAX},
     sequence::{Pack, Prefetch, Sequence, Tree},
-    spill::Reader,
+    spill::{Allowance, Page, Reader},
     table::Table,
 };
 use base::{
@@ -37,32 +34,12 @@ use base::{
     },
 };
 
-mod cold;
-
 #[derive(Clone, Debug)]
 pub struct Keys {
-    databases: Slab<Database>,
-    bindings: [Binding; StrongDb::STORED_COUNT],
-    /// The sums over all bound databases.
-    totals: Totals,
-    cold: ColdCounts,
-    reads: cold::ColdReads,
+    pub(super) stored: Stored,
+    pub(super) reads: ColdReads,
     pub(super) deletions: Deletions,
     quiet_edits: QuietEdits,
-    slots: u32,
-    /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
-    pub(super) seed: u64,
-}
-
-/// Maps a database number to the `Database` that holds its records, and says when that mapping last changed.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Binding {
-    /// Index into `Keys::databases`.
-    pub(super) slab_key: usize,
-    /// The version of the last flush or swap.
-    pub(super) replaced: Version,
-    /// No key that was created after this version has been removed by a flush or swap.
-    pub(super) lost: Version,
 }
 
 /// Hashed keys whose records are being prefetched.
@@ -122,24 +99,19 @@ pub struct EditTarget {
 /// Lookups.
 impl Keys {
     pub(super) fn new(slots: u32, seed: u64) -> Self {
-        let mut databases = Slab::with_capacity(StrongDb::STORED_COUNT);
-        let bindings = std::array::from_fn(|_| Binding {
-            slab_key: databases.insert(Database::new()),
-            ..Binding::default()
-        });
-        let (totals, cold, reads, deletions, quiet_edits) = Default::default();
-        Self { databases, bindings, totals, cold, reads, deletions, quiet_edits, slots, seed }
+        let (reads, deletions, quiet_edits) = Default::default();
+        Self { stored: Stored::new(slots, seed), reads, deletions, quiet_edits }
     }
 
     #[must_use]
     pub const fn slots(&self) -> u32 {
-        self.slots
+        self.stored.slots
     }
 
     #[inline]
     #[must_use]
     pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
-        Key::new(bytes, self.slots, self.seed)
+        self.stored.key(bytes)
     }
 
     #[inline(always)]
@@ -151,7 +123,7 @@ impl Keys {
     #[inline(always)]
     #[must_use]
     pub fn record(&self, db: StrongDb, found: Found) -> Record<'_> {
-        self.with_value(db, self.database(db).encoded(found))
+        self.reads.record(&self.stored, db, self.database(db).encoded(found))
     }
 
     /// Returns the type and the record at `found`. That of a collection has an empty value, and is not read.
@@ -160,7 +132,7 @@ impl Keys {
     pub fn string(&self, db: StrongDb, found: Found) -> (Option<Kind>, Record<'_>) {
         let stored = self.database(db).encoded(found);
         match Kind::of(&stored.record()) {
-            None => (None, self.with_value(db, stored)),
+            None => (None, self.reads.record(&self.stored, db, stored)),
             kind => (kind, Record { value: Some(&[]), ..stored.record() }),
         }
     }
@@ -192,7 +164,9 @@ impl Keys {
 
     #[inline(always)]
     pub fn record_of(&self, db: StrongDb, key: Key<'_>) -> Option<Record<'_>> {
-        self.database(db).find_encoded(key).map(|(_, current)| self.with_value(db, current))
+        self.database(db)
+            .find_encoded(key)
+            .map(|(_, current)| self.reads.record(&self.stored, db, current))
     }
 
     /// Returns the collection at `found`, or `None` for a string.
@@ -200,7 +174,7 @@ impl Keys {
     #[must_use]
     pub fn collection(&self, db: StrongDb, found: Found) -> Option<Collection<'_>> {
         let database = self.database(db);
-        let collection = database.collection(&database.encoded(found).record(), self.reader());
+        let collection = database.collection(&database.encoded(found).record(), &self.reads.reader);
         collection.or_else(|| self.cold_collection(db, found))
     }
 
@@ -218,7 +192,11 @@ impl Keys {
     /// Returns a key with all that it holds. `record` is the key's current record.
     #[must_use]
     pub fn whole<'a>(&'a self, db: StrongDb, record: Record<'a>) -> WholeKey<'a> {
-        WholeKey { db, record, collection: self.database(db).collection(&record, self.reader()) }
+        WholeKey {
+            db,
+            record,
+            collection: self.database(db).collection(&record, &self.reads.reader),
+        }
     }
 
     /// Looks up a key with all that it holds, expired or not. `reader` keeps the pages of a cold value.
@@ -336,14 +314,13 @@ impl Keys {
     #[inline]
     #[must_use]
     pub const fn totals(&self) -> Totals {
-        self.totals
+        self.stored.totals
     }
 
     /// Whether any key or field has an expiry time.
     #[must_use]
     pub fn has_expiring(&self) -> bool {
-        let visible = &self.bindings[..StrongDb::COUNT];
-        visible.iter().any(|binding| self.databases[binding.slab_key].counts.has_expiring())
+        StrongDb::all().any(|db| self.database(db).counts.has_expiring())
     }
 
     /// Returns the number of keys in a slot, and the layout (size and rehash count) of its table.
@@ -394,7 +371,7 @@ impl Keys {
     }
 
     pub fn records_of(&self, db: StrongDb) -> impl Iterator<Item = Record<'_>> {
-        self.database(db).records().map(move |current| self.with_value(db, current))
+        self.database(db).records().map(move |current| self.reads.record(&self.stored, db, current))
     }
 
     /// Like [`Keys::records`], without the values.
@@ -446,126 +423,49 @@ impl Keys {
 
     #[inline(always)]
     pub(super) fn database(&self, db: StrongDb) -> &Database {
-        &self.databases[self.slab_key(db)]
-    }
-
-    /// # Panics
-    /// If counts are wrong, or memory leaks. Only undo and snapshots may hold a flushed database.
-    pub(super) fn check(&self, may_have_flushed: bool) {
-        self.databases.iter().for_each(|(_, database)| database.check());
-        let mut totals = Totals::default();
-        StrongDb::all_stored().for_each(|db| totals.add(&self.counts(db)));
-        assert_eq!(self.totals, totals);
-        let mut cold = ColdCounts::default();
-        StrongDb::all_stored().for_each(|db| cold.follow(<_>::default(), self.database(db).cold));
-        assert_eq!(self.cold, cold);
-        let has_flushed = self.databases.len() != StrongDb::STORED_COUNT;
-        assert!(may_have_flushed || !has_flushed, "a flushed database is kept");
+        self.stored.database(db)
     }
 }
 
-/// Changes of records. Each takes its database out of the totals, and adds it again afterwards.
+/// Cold values.
 impl Keys {
-    /// Stores a record and returns its encoding. `found` is the location of the key's current record.
+    /// Returns the part of [`Totals::resident_bytes`] that is in the scratch file instead.
+    #[inline]
+    #[must_use]
+    pub const fn cold_memory(&self) -> u64 {
+        self.stored.cold_bytes()
+    }
+
+    /// Frees the pages that lookups have borrowed.
     #[inline(always)]
-    pub(super) fn put(
-        &mut self,
-        db: StrongDb,
-        key: Key<'_>,
-        found: Option<Found>,
-        record: &Record<'_>,
-    ) -> &[u8] {
-        let database = &mut self.databases[self.bindings[db.index()].slab_key];
-        self.totals.subtract(&database.counts);
-        let found = database.put(key, found, record, (self.slots, self.seed));
-        self.totals.add(&database.counts);
-        database.encoded(found).bytes()
+    pub fn release_pages(&mut self) {
+        self.reads.release();
     }
 
-    /// Passes to `found` about `most` keys that are due at `wall_ms`. Returns whether no others are.
-    pub(super) fn sweep(
-        &mut self,
-        wall_ms: u64,
-        most: usize,
-        is_served: impl Fn(u32) -> bool,
-        mut found: impl FnMut(StrongDb, &[u8]),
-    ) -> bool {
-        let mut budget = most.saturating_mul(EXPIRED_COST);
-        StrongDb::all().all(|db| {
-            let database = &mut self.databases[self.bindings[db.index()].slab_key];
-            !database.counts.has_expiring()
-                || database.sweep(wall_ms, (&mut budget, &is_served), |key| found(db, key))
-        })
+    /// Sets what lookups may read before they unwind, and releases their pages.
+    pub fn set_allowance(&mut self, allowance: Option<Allowance>) {
+        self.reads.release();
+        self.reads.reader.set_allowance(allowance);
     }
 
-    #[inline(always)]
-    pub(super) fn change(&mut self, db: StrongDb, change: impl FnOnce(&mut Database)) {
-        let database = &mut self.databases[self.bindings[db.index()].slab_key];
-        self.totals.subtract(&database.counts);
-        change(database);
-        self.totals.add(&database.counts);
+    /// Returns the most bytes that lookups have borrowed at once, while they had an allowance.
+    #[must_use]
+    pub const fn reader_peak(&self) -> usize {
+        self.reads.peak
     }
 
-    /// Like [`Keys::change`], for an edit that works on a database in several steps, and keeps the totals itself.
-    #[inline(always)]
-    pub(super) fn for_edit(&mut self, db: StrongDb) -> (&mut Database, &mut Totals) {
-        (&mut self.databases[self.bindings[db.index()].slab_key], &mut self.totals)
-    }
-}
-
-/// Bindings, and the databases that they hold.
-impl Keys {
-    #[inline(always)]
-    pub(super) const fn slab_key(&self, db: StrongDb) -> usize {
-        self.bindings[db.index()].slab_key
-    }
-
-    /// Returns a database that may have been flushed or swapped since its `slab_key` was taken.
-    pub(super) fn held(&self, slab_key: usize) -> &Database {
-        &self.databases[slab_key]
-    }
-
-    /// The record of a tree has the tree's size, and so must be stored again if that changes.
-    #[inline(always)]
-    pub(super) fn trees_mut(&mut self, slab_key: usize) -> &mut Slab<Tree> {
-        &mut self.databases[slab_key].trees
-    }
-
-    /// Returns the binding to a new, empty database that a flush of `db` at `version` needs. `may_refill` is whether
-    /// the flushed keys may be put back.
-    pub(super) fn add_empty(
-        &mut self,
-        db: StrongDb,
-        version: Version,
-        may_refill: bool,
-    ) -> Binding {
-        let (old, mut empty) = (self.database(db), Database::new());
-        // The newest record may have been undone, so its version may be above the current one.
-        let lost = self.bindings[db.index()].lost.max(old.newest.min(version));
-        empty.refills = old.refills.wrapping_add(may_refill.into());
-        Binding { slab_key: self.databases.insert(empty), replaced: version, lost }
-    }
-
-    /// Maps a database number to other records, and returns its old binding.
-    pub(super) fn bind(&mut self, db: StrongDb, binding: Binding) -> Binding {
-        let old = std::mem::replace(&mut self.bindings[db.index()], binding);
-        self.totals.subtract(&self.databases[old.slab_key].counts);
-        self.totals.add(&self.databases[binding.slab_key].counts);
-        self.cold.follow(self.databases[old.slab_key].cold, self.databases[binding.slab_key].cold);
-        old
-    }
-
-    /// Keeps each bound database until it is [released](Keys::release), and returns their slab keys.
-    pub(super) fn hold_all(&mut self) -> [usize; StrongDb::STORED_COUNT] {
-        let slab_keys = self.bindings.map(|binding| binding.slab_key);
-        slab_keys.iter().for_each(|slab_key| self.databases[*slab_key].holders += 1);
-        slab_keys
-    }
-
-    pub(super) fn release(&mut self, slab_key: usize, garbage: &mut Garbage) {
-        self.databases[slab_key].holders -= 1;
-        if self.databases[slab_key].holders == 0 {
-            self.databases.remove(slab_key).discard(garbage);
+    /// Starts to read the cold records of some keys, without waiting.
+    pub fn hint<'k>(&self, keys: impl Iterator<Item = (StrongDb, Key<'k>)>) {
+        let pages = keys.filter_map(|(db, key)| {
+            let database = self.database(db);
+            let page = database.pages.page(Stub::of(&database.find_encoded(key)?.1.record())?);
+            (!page.was_read(page.number())).then_some(&**page)
+        });
+        let mut pages = Vec::from_iter(pages);
+        pages.dedup_by_key(|page| page.number());
+        // A single read would wait just as long.
+        if pages.len() > 1 {
+            Page::hint(pages.into_iter());
         }
     }
 }
@@ -575,7 +475,7 @@ impl Keys {
     /// Returns the version of the last flush or swap of any database.
     #[must_use]
     pub fn rearranged(&self) -> Version {
-        self.bindings.iter().map(|binding| binding.replaced).max().unwrap_or_default()
+        self.stored.bindings.iter().map(|binding| binding.replaced).max().unwrap_or_default()
     }
 
     /// Returns a version after which a key has not changed. After an undo it may be above the version of the tables.
@@ -593,13 +493,13 @@ impl Keys {
                 self.deletions.bound(key)
             }
         };
-        current.unwrap_or_else(deleted).max(self.bindings[db.index()].replaced)
+        current.unwrap_or_else(deleted).max(self.stored.bindings[db.index()].replaced)
     }
 
     /// Whether a key has changed, or may have, since it was watched.
     #[must_use]
     pub fn has_changed(&self, db: StrongDb, key: Key<'_>, Watch { since, existed }: Watch) -> bool {
-        let Binding { replaced, lost, .. } = self.bindings[db.index()];
+        let Binding { replaced, lost, .. } = self.stored.bindings[db.index()];
         match self.find(db, key) {
             Some(found) => {
                 let current = self.header(db, found).version();
@@ -617,9 +517,9 @@ impl Keys {
 
     /// The keys of a slot that comes back to this shard are in different buckets than before.
     pub(super) fn on_slot_gained(&mut self, slot: u32, version: Version) {
-        self.bindings.iter().for_each(|it| self.databases[it.slab_key].void_cursors(slot));
+        self.stored.void_cursors(slot);
         if !planted(Mutant::WatchesOverMoves) {
-            self.deletions.record_arrival(slot, version, self.slots);
+            self.deletions.record_arrival(slot, version, self.stored.slots);
         }
     }
 
@@ -631,11 +531,7 @@ impl Keys {
 
     /// Forgets the past up to `version`, because the keys of a snapshot at that version are about to be loaded.
     pub(super) fn on_reset(&mut self, version: Version) {
-        for binding in &mut self.bindings {
-            (binding.replaced, binding.lost) = (version, version);
-            let refills = &mut self.databases[binding.slab_key].refills;
-            *refills = refills.wrapping_add(1);
-        }
+        self.stored.on_reset(version);
         (self.deletions, self.quiet_edits) = (Deletions::after(version), QuietEdits::default());
     }
 }
@@ -643,6 +539,7 @@ impl Keys {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::garbage::Garbage;
 
     pub(in crate::strong) const DB: StrongDb = StrongDb::FIRST;
 
@@ -657,7 +554,7 @@ pub(super) mod tests {
 
     pub(in crate::strong) fn put(keys: &mut Keys, record: Record<'_>) {
         let key = keys.key(record.key);
-        keys.put(DB, key, keys.find(DB, key), &record);
+        keys.stored.put(DB, key, keys.find(DB, key), &record);
     }
 
     #[test]
@@ -667,31 +564,32 @@ pub(super) mod tests {
         [first, string(b"b", b"", 2), last].into_iter().for_each(|record| put(&mut keys, record));
         let key = keys.key(b"b");
         let found = keys.find(DB, key).unwrap();
-        keys.change(DB, |database| database.remove(key, found, 1));
+        keys.stored.change(DB, |database| database.remove(key, found, 1));
         let totals = keys.totals();
         assert_eq!((totals.keys, totals.stored_bytes), (1, last.encoded_size() as u64));
         assert_eq!(totals.resident_bytes, totals.stored_bytes + crate::RECORD_COST as u64);
 
-        let empty = keys.add_empty(DB, Version::from_bits(4), false);
-        let old = keys.bind(DB, empty);
+        let empty = keys.stored.add_empty(DB, Version::from_bits(4), false);
+        let old = keys.stored.bind(DB, empty);
         assert_eq!((keys.totals(), keys.get(DB, b"a")), (Totals::default(), None));
-        keys.bind(DB, old);
-        keys.release(empty.slab_key, &mut garbage);
+        keys.stored.bind(DB, old);
+        keys.stored.release(empty.slab_key, &mut garbage);
         assert_eq!((keys.totals(), keys.get(DB, b"a")), (totals, Some(last)));
-        keys.check(false);
+        keys.stored.check(false);
     }
 
     #[test]
     fn a_flushed_database_stays_until_its_last_holder_releases_it() {
         let (mut keys, mut garbage) = (Keys::new(4, 1), Garbage::default());
         put(&mut keys, string(b"a", b"v", 1));
-        let (held, empty) = (keys.hold_all(), keys.add_empty(DB, Version::from_bits(2), false));
-        let old = keys.bind(DB, empty);
-        keys.release(old.slab_key, &mut garbage);
-        assert!(keys.held(held[DB.index()]).counts.keys == 1 && garbage.is_empty());
-        held.into_iter().for_each(|slab_key| keys.release(slab_key, &mut garbage));
+        let (held, empty) =
+            (keys.stored.hold_all(), keys.stored.add_empty(DB, Version::from_bits(2), false));
+        let old = keys.stored.bind(DB, empty);
+        keys.stored.release(old.slab_key, &mut garbage);
+        assert!(keys.stored.held(held[DB.index()]).counts.keys == 1 && garbage.is_empty());
+        held.into_iter().for_each(|slab_key| keys.stored.release(slab_key, &mut garbage));
         assert!(!garbage.is_empty());
-        keys.check(false);
+        keys.stored.check(false);
     }
 
     #[test]
