@@ -55,7 +55,7 @@ pub use crate::{
         Proof, Refusals, SentinelOptions, UnixSocketOptions,
     },
     dump::{DumpPart, DumpTargets, Dumped},
-    handlers::loading::Replaying,
+    handlers::{loading::Replaying, spill::SpillOptions},
     monitoring::{
         expiry::{CertificateEnds, expiry_warning},
         histogram::Histogram,

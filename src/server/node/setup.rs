@@ -44,9 +44,10 @@ impl Setup {
         Self { slots, limits, timing, access, settings, tuning, system_limit: 0, shares }
     }
 
-    /// Replaces the settings, except for `events`, which belongs to the whole cluster.
+    /// Replaces the settings, except for `events`, which belongs to the whole cluster, and `spill_max`.
     pub(crate) const fn set_settings(&mut self, settings: Settings) {
-        self.settings = Settings { events: self.settings.events, ..settings };
+        let Settings { events, spill_max, .. } = self.settings;
+        self.settings = Settings { events, spill_max, ..settings };
     }
 
     /// Sets the limit of the process to the lower of the setting and the system's limit, and returns it. 0 means none.

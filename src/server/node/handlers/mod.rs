@@ -16,6 +16,7 @@
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `memory` | the memory of the process, and the share of each component |
 //! | `loading` | the memory of the process during a replay, and while a snapshot arrives |
+//! | `spill` | how much of the data stays in memory, and the work of spilling the rest |
 //! | `disk` | startup, the log and checkpoints |
 //! | `end_of_turn` | timers, and the work at the end of a turn |
 
@@ -34,5 +35,6 @@ mod numbering;
 mod ports;
 mod roles;
 mod shards;
+pub(crate) mod spill;
 mod users;
 mod voting;

@@ -46,7 +46,7 @@ enum Parameter {
 type Getter = fn(&Parameters<'_>) -> String;
 
 /// The parameters that describe the node, and are not fields of [`Settings`].
-static OTHERS: [(&str, Parameter); 17] = {
+static OTHERS: [(&str, Parameter); 18] = {
     use Parameter::{Fixed, Immutable, Password};
     [
         (
@@ -66,6 +66,7 @@ static OTHERS: [(&str, Parameter); 17] = {
         ("daemonize", Immutable(|_| "no".into())),
         ("databases", Immutable(|_| StrongDb::COUNT.to_string())),
         ("io-threads", Immutable(|_| "1".into())),
+        ("max-spill", Fixed(|all| all.settings.spill_max.to_string())),
         ("min-replicas-to-write", Fixed(|_| "0".into())),
         ("port", Fixed(|all| all.address.port().to_string())),
         ("replicaof", Immutable(|_| String::new())),

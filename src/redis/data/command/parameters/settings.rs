@@ -96,6 +96,8 @@ macro_rules! settings {
             pub process_limit: u64,
             /// The bytes of data that fit the process of every member, or 0 without a `process_limit`.
             pub process_data_max: u64,
+            /// The setting `max-spill`, in bytes. It is read only at startup.
+            pub spill_max: u64,
             /// The highest value allowed for `maxclients`: its default, or less if the limit on open files at startup
             /// was too low.
             pub clients_ceiling: usize,
@@ -121,6 +123,7 @@ macro_rules! settings {
                     memory_excess: MEMORY_EXCESS,
                     process_limit: 0,
                     process_data_max: 0,
+                    spill_max: 0,
                     has_file: false,
                     has_password: false,
                     synced,
