@@ -82,6 +82,7 @@ mod shards;
 mod shards_view;
 mod shared_users;
 mod slow_disks;
+mod spill;
 mod stage;
 mod staging;
 mod standby_stream;

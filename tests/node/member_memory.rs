@@ -1,29 +1,33 @@
 //! Members with different limits of their processes (`docs/internals/memory.md`). The limits are scaled down.
 
+use std::sync::Arc;
+
 use base::{limits::Limits, probe::Mutant, protocol::Protocol};
-use node::Measured;
+use data::store::spill::{MemoryScratch, SpillFile, SpillSizes};
+use node::{Measured, SpillOptions};
 use serde_json::Value;
 
 use crate::{stage::Stage, three::holds_but_not_with};
 
 /// This limit holds 116 of the values that [`Members::write`] writes.
-const SMALL: u64 = 4_000_000;
-const LARGE: u64 = 100 * SMALL;
+pub(crate) const SMALL: u64 = 4_000_000;
+pub(crate) const LARGE: u64 = 100 * SMALL;
 const VALUE_SIZE: usize = 20_000;
 /// The time between two measurements, as in the reactor.
 const MEASURE_MS: u64 = 250;
 
-struct Members {
-    stage: Stage,
-    limits: Vec<u64>,
+pub(crate) struct Members {
+    pub(crate) stage: Stage,
+    pub(crate) limits: Vec<u64>,
+    pub(crate) scratches: Vec<Arc<MemoryScratch>>,
     policy: &'static str,
     /// The most that a node has held with the limit [`SMALL`].
-    peak: u64,
+    pub(crate) peak: u64,
 }
 
 impl Members {
     /// Returns three large members, and their indexes with the leader first.
-    fn three(policy: &'static str) -> (Self, [usize; 3]) {
+    pub(crate) fn three(policy: &'static str) -> (Self, [usize; 3]) {
         let limits = Limits { entries_window: 100_000, entry_piece: 25_000, ..Limits::DEFAULT };
         let members = Self::on(Stage::with(1, 3, limits), policy);
         let (leader, [first, second]) = (members.stage.leader(0), members.stage.followers(0));
@@ -31,7 +35,8 @@ impl Members {
     }
 
     fn on(stage: Stage, policy: &'static str) -> Self {
-        let mut members = Self { limits: vec![LARGE; stage.cluster.len()], stage, policy, peak: 0 };
+        let (limits, scratches) = (0..stage.cluster.len()).map(|_| (LARGE, Arc::default())).unzip();
+        let mut members = Self { limits, scratches, stage, policy, peak: 0 };
         (0..members.limits.len()).for_each(|node| members.set_policy(node));
         members.run(1000);
         members
@@ -42,6 +47,16 @@ impl Members {
         assert_eq!(self.stage.ask(node, &request), "+OK");
     }
 
+    /// Gives a member that has just started this `max-spill`.
+    pub(crate) fn set_spill(&mut self, id: usize, size_max: u64) {
+        self.scratches[id] = Arc::default();
+        let file = SpillFile::new(self.scratches[id].clone(), SpillSizes::DEFAULT);
+        if let Some((node, _)) = self.stage.cluster.drive(id).filter(|_| size_max > 0) {
+            node.set_spill(SpillOptions { file, size_max, hot_max: None });
+            self.stage.cluster.wake(id);
+        }
+    }
+
     fn measure(&mut self, id: usize) {
         let allowed_bytes = Some(self.limits[id]);
         if let Some((node, now)) = self.stage.cluster.drive(id) {
@@ -50,7 +65,7 @@ impl Members {
         }
     }
 
-    fn run(&mut self, ms: u64) {
+    pub(crate) fn run(&mut self, ms: u64) {
         for _ in 0..ms.div_ceil(MEASURE_MS) {
             (0..self.limits.len()).for_each(|id| self.measure(id));
             let peak = std::cell::Cell::new(self.peak);
@@ -69,14 +84,14 @@ impl Members {
         self.run(3000);
     }
 
-    fn start(&mut self, node: usize) {
+    pub(crate) fn start(&mut self, node: usize) {
         self.stage.cluster.restart(node);
         self.measure(node);
         self.set_policy(node);
     }
 
     /// Writes a value to each key in one pipeline. Returns how many writes were acknowledged.
-    fn write(&mut self, node: usize, keys: std::ops::Range<usize>) -> usize {
+    pub(crate) fn write(&mut self, node: usize, keys: std::ops::Range<usize>) -> usize {
         let (client, value) = (self.stage.cluster.connect(node), "v".repeat(VALUE_SIZE));
         let requests = String::from_iter(keys.map(|key| format!("SET {{K0}}{key} {value}\r\n")));
         self.stage.cluster.send(client, requests.as_bytes());
@@ -84,24 +99,24 @@ impl Members {
         String::from_utf8_lossy(&self.stage.cluster.take_received(client)).matches("+OK").count()
     }
 
-    fn keys(&mut self, node: usize) -> usize {
+    pub(crate) fn keys(&mut self, node: usize) -> usize {
         self.stage.ask(node, "DBSIZE")[1..].parse().expect("a number")
     }
 
-    fn status(&mut self, node: usize) -> Value {
+    pub(crate) fn status(&mut self, node: usize) -> Value {
         let client = self.stage.send(node, "STATUSJSON");
         let reply = self.stage.heard_in_full(client);
         serde_json::from_str(&reply[reply.find('{').expect("an object")..]).expect("JSON")
     }
 
     /// Returns the problems of a node, each as its name and its text.
-    fn problems(&mut self, node: usize) -> Vec<String> {
+    pub(crate) fn problems(&mut self, node: usize) -> Vec<String> {
         let status = self.status(node);
         let all = status["problems"].as_array().expect("a list").iter();
         all.map(|it| format!("{}: {}", it["name"], it["text"]).replace('"', "")).collect()
     }
 
-    fn is_ready(&mut self, node: usize) -> bool {
+    pub(crate) fn is_ready(&mut self, node: usize) -> bool {
         self.status(node)["ready"] == true
     }
 }

@@ -221,6 +221,30 @@ groups:
           summary: "{{ $labels.instance }} does not keep its lease, so its reads take a round trip"
           runbook: docs/operate/zones.md#reads-without-a-round-trip
 
+      - alert: QuorateSpillDiffers
+        expr: max by (job) (quorate_problem{problem="spill_differs"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The members of {{ $labels.job }} differ in max-spill"
+          runbook: docs/reference/monitoring.md#problems
+
+      - alert: QuorateSpillFull
+        expr: quorate_problem{problem="spill_full"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} can't write to its scratch file"
+          runbook: docs/reference/monitoring.md#problems
+
+      - alert: QuorateSpillSlow
+        expr: quorate_problem{problem="spill_slow"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} waits for its scratch file most of the time"
+          runbook: docs/reference/monitoring.md#problems
+
       - alert: QuorateEvictsNothing
         expr: quorate_problem{problem="evicts_nothing"} == 1
         for: 10m

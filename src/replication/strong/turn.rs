@@ -3,6 +3,7 @@
 use crate::request_id::RequestId;
 use base::{
     limits::{Limits, RequestLimits},
+    probe::{Mutant, planted},
     rng::Rng,
     running::Running,
     time::{Clock, Now},
@@ -21,6 +22,8 @@ const REQUESTS_PER_TURN: usize = 16 * 1024;
 const SIZE_PER_TURN: usize = 8 * 1024 * 1024;
 /// The same while keys wait to be indexed. Their index entries are many times larger, and count only after the turn.
 const INDEXED_SIZE_PER_TURN: usize = 512 * 1024;
+/// The time for which the requests of a turn, or one slice of a snapshot, may wait for the scratch file (D7).
+const WAIT_MAX_NANOS: u64 = 5_000_000;
 /// The replies of one batch get the unused memory divided by this, since they are copied on their way to the client.
 const REPLIES_PART: usize = 4;
 
@@ -86,19 +89,41 @@ impl std::hash::Hash for Hooks {
     fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
 }
 
+/// Limits the time that a piece of work waits for the scratch file. It has the total of all waits at which that ends,
+/// or `None` without such a file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WaitBudget(Option<u64>);
+
+impl WaitBudget {
+    #[inline]
+    pub(crate) fn new(tables: &Tables) -> Self {
+        Self(tables.spill_file().map(|file| file.waited_nanos() + WAIT_MAX_NANOS))
+    }
+
+    #[inline]
+    pub(crate) fn is_spent(self, tables: &Tables) -> bool {
+        self.0.is_some_and(|end| {
+            tables.spill_file().is_some_and(|file| file.waited_nanos() >= end)
+                && !planted(Mutant::ReadsAreFree)
+        })
+    }
+}
+
 /// The work that a turn has done so far.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Budget {
     requests: usize,
     size: usize,
     size_max: usize,
+    waits: WaitBudget,
 }
 
 impl Budget {
     /// Returns the budget of a new turn, for which the process has `size_max` bytes.
     #[inline]
-    pub(crate) fn within(size_max: u64) -> Self {
-        Self { requests: 0, size: 0, size_max: size_max.clamp(1, SIZE_PER_TURN as u64) as usize }
+    pub(crate) fn within(size_max: u64, tables: &Tables) -> Self {
+        let size_max = size_max.clamp(1, SIZE_PER_TURN as u64) as usize;
+        Self { requests: 0, size: 0, size_max, waits: WaitBudget::new(tables) }
     }
 
     /// Counts answered requests, and the bytes that they have added to the log.
@@ -127,7 +152,11 @@ impl Budget {
         self.size >= INDEXED_SIZE_PER_TURN && tables.indexes.has_work()
     }
 
-    pub(crate) const fn is_spent(self, lua: &lua::Engine) -> bool {
-        self.requests >= REQUESTS_PER_TURN || self.size >= self.size_max || lua.is_busy()
+    #[inline]
+    pub(crate) fn is_spent(self, lua: &lua::Engine, tables: &Tables) -> bool {
+        self.requests >= REQUESTS_PER_TURN
+            || self.size >= self.size_max
+            || lua.is_busy()
+            || self.waits.is_spent(tables)
     }
 }

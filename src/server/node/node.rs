@@ -333,6 +333,7 @@ impl Node {
             self.links.has_unfinished() || self.can_resume_clients() || self.can_write_checkpoint();
         let can_go_on = can_go_on || self.can_sweep() || self.databases().has_garbage();
         let can_go_on = can_go_on || self.can_drop_old_records() || self.clients.table.has_sliced();
+        let can_go_on = can_go_on || self.capacity.spilling.is_balancing;
         if can_go_on { Some(Instant::ZERO) } else { self.next_timer() }
     }
 

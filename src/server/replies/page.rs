@@ -29,6 +29,8 @@ pub struct Page {
     pub clients: usize,
     pub requests: Requests,
     pub memory: Memory,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spill: Option<Spill>,
     pub disk: Disk,
     pub history: Option<History>,
     pub slow: Vec<SlowRequest>,
@@ -81,6 +83,23 @@ pub struct Memory {
     pub data_bytes: u64,
     pub limit_bytes: Option<u64>,
     pub resident_bytes: Option<u64>,
+}
+
+/// The scratch file of a node with `max-spill`.
+#[derive(Serialize)]
+pub struct Spill {
+    /// The part of the data that is not in memory.
+    pub cold_bytes: u64,
+    /// The setting `max-spill`.
+    pub limit_bytes: u64,
+    /// The part of the file that is in use.
+    pub file_bytes: u64,
+    pub reads: u64,
+    pub writes: u64,
+    /// The time that all reads and writes have taken.
+    pub waited_us: u64,
+    /// Their share of the time in the last five seconds.
+    pub waiting_percent: u64,
 }
 
 #[derive(Serialize)]

@@ -42,7 +42,7 @@ PROBLEMS = ["disk_low", "disk_full", "memory_low", "memory_full", "clock_wrong",
             "database_refusals", "archive_behind", "archive_foreign", "leader_busy", "standby_behind", "standby_login",
             "file_refused", "acl_file_differs", "index_failed", "fenced", "former_source_unfenced",
             "member_diverged", "data_damaged", "catch_up_blocked", "zone_has_majority", "lease_lapses",
-            "evicts_nothing", "settings_differ"]
+            "evicts_nothing", "settings_differ", "spill_differs", "spill_full", "spill_slow"]
 HEALTHY = (
     one("up", 1, on="abc") | one("info", 1, on="abc", version="1") | one("peer_up", 1) | one("peer_lag_seconds", 1)
     | one("ready", 1, on="abc") | one("peer_clock_offset_seconds", 0) | syncs(999) | one("elections_total", 50)

@@ -50,8 +50,9 @@ The columns fit the terminal; a wider one shows more of them. ops/s and syncs co
 update. Latencies cover the last 10 to 20 seconds, from reading a request to having its reply. lag
 is how far a node is behind the leader's log and the writes of other nodes; \"repair\" means that it
 is catching up through a snapshot or a repair pass. term rises with each election. memory is the
-resident size of the process. - means unknown. The problems below the table are those of `quorate
-status`, and the nodes that do not answer this tool.
+resident size of the process. With max-spill, \"on disk\" is the data that are not in memory, and
+waiting is the time spent on them. - means unknown. The problems below the table are those of
+`quorate status`, and the nodes that do not answer this tool.
 
 The other views add up all nodes. ms/s is execution time, and * marks the order. Keys are sampled
 only while they are shown. To find big keys that nobody uses, run redis-cli --bigkeys.

@@ -41,6 +41,11 @@ impl NodeView<'_> {
         self.sample()?.rate(self.before?, "log_syncs")
     }
 
+    /// Returns the share of the time since the last sample in which the node has waited for its scratch file.
+    fn spill_waiting_percent(&self) -> Option<f64> {
+        Some(self.sample()?.rate(self.before?, "spill_waited_us")? / 1e4)
+    }
+
     /// Returns the p50 and p99 latency at the level `LEVELS[db]`, in milliseconds.
     fn latency(&self, db: usize) -> String {
         let part = |part| self.sample()?.info.part(&format!("latency_us_{}", LEVELS[db]), part);
@@ -91,7 +96,7 @@ const fn column(title: &'static str, unit: &'static str, width: usize, rank: u8)
     Column { title, unit, width, rank }
 }
 
-const COLUMNS: [Column; 14] = [
+const COLUMNS: [Column; 16] = [
     column("node", "", 14, 0),
     column("state", "", 10, 0),
     column(LEVELS[0], "ops/s", 7, 0),
@@ -104,9 +109,13 @@ const COLUMNS: [Column; 14] = [
     column("lag", "", 8, 2),
     column("term", "", 5, 3),
     column("memory", "", 9, 4),
+    column(SPILL[0], "", 9, 3),
+    column(SPILL[1], "% time", 7, 3),
     column("keys", "", 8, 6),
     column("shard", "", 5, 0),
 ];
+/// The titles of the columns that are left out unless a node spills.
+const SPILL: [&str; 2] = ["on disk", "waiting"];
 /// The index of the shard column, which is left out if there is only one shard.
 const SHARD: usize = COLUMNS.len() - 1;
 /// Number of leading columns that hold text. All others hold numbers, aligned to the right.
@@ -146,6 +155,9 @@ fn is_relevant(all: &[NodeView<'_>], column: usize) -> bool {
         return all.iter().any(|view| view.shard().is_some());
     }
     let mut samples = all.iter().filter_map(|view| view.sample().or(view.before));
+    if SPILL.contains(&COLUMNS[column].title) {
+        return samples.any(|sample| sample.info.number("spill_cold_bytes").is_some());
+    }
     match LEVELS.iter().position(|level| COLUMNS[column].title.starts_with(level)) {
         None | Some(0) => true,
         Some(db) => samples.any(|sample| sample.uses(db)),
@@ -184,6 +196,8 @@ fn row(all: &[NodeView<'_>], view: &NodeView<'_>) -> Row {
         if behind { "repair".to_owned() } else { or_none(lag.map(size)) },
         or_none(sample.info.number("term").map(|term| term.to_string())),
         or_none(sample.info.number("used_memory_rss").map(size)),
+        or_none(sample.info.number("spill_cold_bytes").map(size)),
+        whole(view.spill_waiting_percent()),
         sample.keys().to_string(),
     ];
     row[1..SHARD].clone_from_slice(&cells);
@@ -276,6 +290,8 @@ pub(super) fn json(all: &[NodeView<'_>]) -> Json {
             "behind": behind,
             "suspected_by": suspected,
             "resident_bytes": sample.info.number("used_memory_rss"),
+            "spill_cold_bytes": sample.info.number("spill_cold_bytes"),
+            "spill_waiting_percent": view.spill_waiting_percent(),
             "slots_led": sample.info.number("slots_led"),
             "keys": sample.keys(),
             "stuck": sample.stuck(),

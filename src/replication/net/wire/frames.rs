@@ -241,9 +241,12 @@ frames! {
         /// The version of the last flush that the sender knows.
         44 Flushed { db: Db, version: Version },
         /// From protocol 22 on, before a `Welcome`, after a `Joined`, and regularly from the dialer: the limit of the
-        /// sender's process, the last entry that it has applied, the size of its data, and which of the two it finds
-        /// too small for the cluster's data. If one of them is, no `Welcome` follows.
-        140 MemoryUsage { limit: u64, index: u64, bytes: u64, is_too_small: bool, is_receiver_too_small: bool },
+        /// sender's process, its `max-memory` and `max-spill`, the last entry that it has applied, the size of its
+        /// data, and which of the two it finds too small for the cluster's data. If one is, no `Welcome` follows.
+        140 MemoryUsage {
+            limit: u64, memory_max: u64, spill_max: u64, index: u64, bytes: u64, is_too_small: bool,
+            is_receiver_too_small: bool
+        },
         /// A message about the strong databases, or a part of a long one.
         74 Strong { is_last: bool, part: &'a [u8] as Rest },
     }

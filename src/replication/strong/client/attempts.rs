@@ -26,7 +26,8 @@ const SUSPECT: &str = "ERR the leader stopped while it was running this request,
 impl Sessions {
     /// Advances each attempt in progress, and fails those that are past their deadline.
     pub(crate) fn advance(&mut self, turn: &mut Turn<'_>, log: &RaftLog, lua: &mut lua::Engine) {
-        let (mut budget, mut wants_turn) = (Budget::within(log.allowance.unsettled), false);
+        let (mut budget, mut wants_turn) =
+            (Budget::within(log.allowance.unsettled, turn.tables), false);
         self.for_each_attempt(|session| {
             wants_turn |= advance(session, turn, log, lua, &mut budget);
             wants_turn |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
@@ -133,7 +134,9 @@ fn advance(
             }
         }
         Attempt::Asked(_) if is_export(session) => session.on_confirmed(),
-        Attempt::Asked(_) | Attempt::Listing(..) if budget.is_spent(lua) => return true,
+        Attempt::Asked(_) | Attempt::Listing(..) if budget.is_spent(lua, turn.tables) => {
+            return true;
+        }
         Attempt::Asked(_) if log.allowance.read_work_max.is_some() => {
             read_with_limit(session, turn, log, lua, budget)
         }

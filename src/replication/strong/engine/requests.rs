@@ -27,7 +27,7 @@ impl Engine {
     /// Starts the attempts of the queued batches, as far as the turn's budget allows. A leader alternates between the
     /// batches of other nodes and those of its own clients, and then does its background work.
     pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
-        let budget = &mut Budget::within(self.log().allowance.unsettled);
+        let budget = &mut Budget::within(self.log().allowance.unsettled, turn.tables);
         if let Some(headroom) = &mut turn.headroom {
             // Entries may have been applied since the turn began.
             headroom.take(turn.tables.memory() as i64, 0);
@@ -50,7 +50,9 @@ impl Engine {
                 && !Shard::is_unverified(self.log(), turn.tables);
             if own == 0 && !runs_remote {
                 break;
-            } else if budget.is_spent(&self.lua) || budget.is_spent_for_indexes(turn.tables) {
+            } else if budget.is_spent(&self.lua, turn.tables)
+                || budget.is_spent_for_indexes(turn.tables)
+            {
                 self.wants_turn = true;
                 break;
             }

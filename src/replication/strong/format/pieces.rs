@@ -9,6 +9,7 @@
 //! The pieces of one change are consecutive. Only changes that are too large for releases before protocol 19 are split
 //! into pieces, so those releases can read all other snapshots.
 
+use crate::turn::WaitBudget;
 use base::record::{
     STRONG_VALUE_SIZE_MAX,
     fields::{Body, Fields},
@@ -126,6 +127,9 @@ pub(crate) enum SliceKind {
     Piece,
 }
 
+/// Number of steps in which a slice of cold data is read.
+const COLD_STEPS: usize = 8;
+
 /// Reads a snapshot of the tables slice by slice.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Slices {
@@ -160,8 +164,21 @@ impl Slices {
         if self.large.is_some() { SliceKind::Piece } else { SliceKind::Changes }
     }
 
-    /// Appends the next slice, of about `size` bytes.
+    /// Appends the next slice, of about `size` bytes, or fewer if the scratch file is slow (D7).
     pub(crate) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
+        if self.large.is_some() || tables.cold_memory() == 0 {
+            return self.write_step(tables, size, out);
+        }
+        let (waits, end) = (WaitBudget::new(tables), out.len() + size);
+        for _ in 0..COLD_STEPS {
+            self.write_step(tables, size.div_ceil(COLD_STEPS), out);
+            if self.large.is_some() || out.len() >= end || waits.is_spent(tables) {
+                return;
+            }
+        }
+    }
+
+    fn write_step(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
         let Some(snapshot) = self.snapshot else { return };
         match &mut self.large {
             Some(large) => large.write(size, out),

@@ -86,7 +86,7 @@ impl Runner<'_> {
         now: Instant,
         budget: &mut Budget,
     ) -> bool {
-        while self.log.entry.len() < ENTRY_SIZE_MAX && !budget.is_spent(self.lua) {
+        while self.log.entry.len() < ENTRY_SIZE_MAX && !budget.is_spent(self.lua, turn.tables) {
             let Some(job) = self.leader.blocked.poll(now, turn.tables) else { return true };
             budget.add_request();
             if let Some(wait) = self.run_watched(turn, &job, budget) {

@@ -45,7 +45,8 @@ fn run(member: &mut Member, request: &str) -> Sessions {
             wants_turn: &mut false,
             watcher: None,
         };
-        runner.run_job(turn, job, &mut Budget::within(u64::MAX));
+        let budget = &mut Budget::within(u64::MAX, turn.tables);
+        runner.run_job(turn, job, budget);
         log.propose(turn.tables);
     });
     sessions

@@ -1,6 +1,6 @@
 //! Finds what is wrong with a node, and says what to do about it.
 
-use super::{horizon, indexes, member_memory, shards::shard_problems};
+use super::{horizon, indexes, member_memory, shards::shard_problems, spill};
 use crate::{
     Busy, Node,
     capacity::{
@@ -133,6 +133,7 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, Advice)> + us
         .chain([acl_file_problem(node, now)])
         .chain(stall_problems(node))
         .chain([member_memory::own_problem(node), member_memory::peer_problem(node)])
+        .chain(spill::problems(node))
         .chain([horizon::blocked_problem(node)])
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
@@ -457,6 +458,9 @@ fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, Advice)>; 2] {
             let advice = Advice::new(text).then(": ", Remedy::Start(unreached(node).called("these")));
             return (Kind::MemoryFull, advice.or(Remedy::by_hand("raise the limit")));
         }
+        if let Some(advice) = spill::shortage(node) {
+            return (Kind::MemoryFull, advice);
+        }
         let steps = format!(
             "delete keys, raise the limit, or change max-memory-policy ({}) or max-memory-databases ({})",
             settings.policy, settings.caches
@@ -635,8 +639,8 @@ pub(crate) fn describe_refused_snapshot(overflow: Overflow) -> Advice {
          every {} s",
         SNAPSHOT_PAUSE.0 / 1000
     );
-    let steps = "give it as much memory as the other members have (max-process-memory, or its container), or \
-                 delete keys";
+    let steps = "give it as much memory as the other members have (max-process-memory, or its container) and \
+                 their max-spill, or delete keys";
     Advice::by_hand(text, steps)
 }
 

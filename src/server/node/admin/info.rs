@@ -195,7 +195,11 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
 fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
     let (databases, settings) = (node.databases(), &node.setup.settings);
     let counted = capacity::counted(databases);
-    node.monitoring.stats.load.write_memory(counted, settings.memory_max, text);
+    node.monitoring.stats.load.write_memory(
+        capacity::memory::used(counted, &node.tables, settings),
+        settings.memory_max,
+        text,
+    );
     let bytes: u64 = Db::ALL.into_iter().map(|db| databases.stored_bytes(db)).sum();
     // Keys, values and versions, without the overhead of tables and buffers.
     line(text, format_args!("used_memory_dataset:{bytes}"));
@@ -207,10 +211,12 @@ fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
     line(text, format_args!("mem_replication_backlog:{}", node.strong.log().entries_size()));
     line(text, format_args!("mem_undo:{}", databases.strong.overhead()));
     if let Some(resident) = node.monitoring.stats.load.resident() {
-        line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(counted)));
+        let hot = counted.saturating_sub(capacity::memory::cold(&node.tables));
+        line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(hot)));
         line(text, format_args!("mem_used_by_others:{}", node.capacity.budget.taken()));
     }
     write_overhead(node, text);
+    super::spill::write_info(node, text);
     line(text, format_args!("active_defrag_running:0"));
     line(text, format_args!("lazyfree_pending_objects:{}", databases.garbage_count()));
 }

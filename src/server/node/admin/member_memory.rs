@@ -4,67 +4,97 @@ use cluster::Advice;
 
 use crate::{
     Node,
-    capacity::members::{Usage, exceeds, share_of},
+    capacity::members::{MemberLimits, Usage},
+    handlers::member_memory::own_limits,
     monitoring::problems::{Kind, size},
 };
 
-const STEPS: &str = "give it as much memory as the other members have, or delete keys, and it goes on by itself. \
-    To shrink the whole cluster, lower the limits of a majority; see \
-    docs/reference/limits.md#members-with-different-limits";
+/// Returns what to do about a member that is too small, in a cluster whose largest `max-spill` is `largest_spill`.
+fn steps(largest_spill: u64) -> String {
+    format!(
+        "give it as much {} as the other members have, or delete keys, and it goes on by itself. To shrink the \
+         whole cluster, lower the limits of a majority; see docs/reference/limits.md#members-with-different-limits",
+        needs(largest_spill)
+    )
+}
+
+const fn needs(largest_spill: u64) -> &'static str {
+    if largest_spill > 0 { "memory and max-spill" } else { "memory" }
+}
 
 pub(super) fn own_problem(node: &Node) -> Option<(Kind, Advice)> {
     let budget = &node.capacity.budget;
     budget.members.is_too_small().then(|| {
-        let shortfall = describe_shortfall(budget.limit(), budget.members.cluster_bytes());
+        let largest = budget.members.spill_range().largest;
+        let shortfall =
+            describe_shortfall(own_limits(node), largest, budget.members.cluster_bytes());
         (
             Kind::MemoryTooSmall,
-            Advice::by_hand(format!("this node {shortfall}, so it has disconnected"), STEPS),
+            Advice::by_hand(
+                format!("this node {shortfall}, so it has disconnected"),
+                steps(largest),
+            ),
         )
     })
 }
 
 pub(super) fn peer_problem(node: &Node) -> Option<(Kind, Advice)> {
+    let largest = node.capacity.budget.members.spill_range().largest;
     let describe = |peer| {
-        let limit = node.capacity.budget.members.limit_if_too_small(peer)?;
-        Some(format!("{} {}", node.members.name(peer), describe_limit(limit)))
+        let limits = node.capacity.budget.members.limits_if_too_small(peer)?;
+        Some(format!("{} {}", node.members.name(peer), describe_limits(limits, largest)))
     };
     let all = Vec::from_iter(node.members.peers().filter_map(describe));
     (!all.is_empty()).then(|| {
         let effect = "The cluster has more, and counts such a member as down";
-        (Kind::MemberTooSmall, Advice::by_hand(format!("{}. {effect}", all.join("; ")), STEPS))
+        (
+            Kind::MemberTooSmall,
+            Advice::by_hand(format!("{}. {effect}", all.join("; ")), steps(largest)),
+        )
     })
 }
 
 /// Returns what limits the data, and at which member if that is another one.
 pub(super) fn name_of_data_limit(node: &Node) -> String {
-    let share = "their share of max-process-memory";
+    let settings = node.settings();
+    let spill = if settings.spill_in_force > 0 { " plus max-spill" } else { "" };
+    let share = format!("their share of max-process-memory{spill}");
     match node.capacity.budget.smallest_peer() {
-        _ if node.settings().data_limit() == node.settings().memory_max => "max-memory".to_owned(),
+        _ if !settings.is_limited_by_process() => format!("max-memory{spill}"),
         Some(peer) => format!("{share} at {}", node.members.name(peer)),
-        None => share.to_owned(),
+        None => share,
     }
 }
 
 impl Usage {
-    /// Returns why a node whose process has this limit must not join the sender's cluster, if it must not.
+    /// Returns why a node must not join the sender's cluster, if it must not. `limit` is that of its process.
     #[must_use]
-    pub fn objection_to_join(self, limit: u64) -> Option<String> {
-        exceeds(self.data.bytes, limit, true).then(|| {
-            let shortfall = describe_shortfall(limit, self.data.bytes);
-            format!("this node {shortfall}; give it as much memory as the members have")
+    pub fn objection_to_join(self, limit: u64, spill_max: u64) -> Option<String> {
+        let (limits, largest) =
+            (MemberLimits { process: limit, memory_max: 0, spill_max }, self.limits.spill_max);
+        limits.share(largest).is_exceeded_by(self.data.bytes, true).then(|| {
+            let shortfall = describe_shortfall(limits, largest, self.data.bytes);
+            format!("this node {shortfall}; give it as much {} as the members have", needs(largest))
         })
     }
 }
 
-/// Completes a sentence about a member whose `limit` is too small for `bytes` of data.
-fn describe_shortfall(limit: u64, bytes: u64) -> String {
-    format!("{}, and the cluster has {}", describe_limit(limit), size(bytes))
+/// Completes a sentence about a member whose `limits` are too small for `bytes` of data.
+fn describe_shortfall(limits: MemberLimits, largest_spill: u64, bytes: u64) -> String {
+    format!("{}, and the cluster has {}", describe_limits(limits, largest_spill), size(bytes))
 }
 
-fn describe_limit(limit: u64) -> String {
-    format!(
-        "may use {} of memory (max-process-memory, or its container's limit), which holds {} of data",
-        size(limit),
-        size(share_of(limit))
-    )
+fn describe_limits(limits: MemberLimits, largest_spill: u64) -> String {
+    let total = limits.share(largest_spill).total();
+    let memory = if total < limits.share(0).total() {
+        format!("{} of memory (max-memory)", size(limits.memory_max))
+    } else {
+        format!("{} of memory (max-process-memory, or its container's limit)", size(limits.process))
+    };
+    let spill = match limits.spill_max {
+        0 if largest_spill == 0 => String::new(),
+        0 => " and has no max-spill".to_owned(),
+        spill_max => format!(" and {} of max-spill", size(spill_max)),
+    };
+    format!("may use {memory}{spill}, which holds {} of data", size(total))
 }

@@ -3,6 +3,7 @@
 
 use crate::{
     Node,
+    capacity::memory::cold,
     monitoring::{lag::Behind, lines::line},
 };
 use base::{proto::reply::ReplyWriter, record::Db};
@@ -41,7 +42,7 @@ pub(crate) struct Account {
     records: [u64; StrongDb::COUNT],
     keys: u64,
     tombstones: u64,
-    /// Bytes of keys, values and versions.
+    /// Bytes of the keys, values and versions in memory.
     dataset: u64,
 }
 
@@ -49,6 +50,7 @@ pub(crate) struct Account {
 pub(super) fn memory_by_purpose(node: &Node) -> [(&'static str, u64); 8] {
     let Account { resident, usage, peers, buffers, log, undo, .. } = account(node);
     let (values, dead) = node.databases().resident_bytes();
+    let values = values.saturating_sub(cold(&node.tables));
     let known = values + dead + usage + peers + buffers + log + undo;
     [
         ("data", values),
@@ -115,7 +117,7 @@ pub(crate) fn account(node: &Node) -> Account {
         records,
         keys: sum(|databases, db| databases.visible(db)),
         tombstones: sum(|databases, db| databases.store.tombstones(db)),
-        dataset: sum(|databases, db| databases.stored_bytes(db)),
+        dataset: sum(|databases, db| databases.stored_bytes(db)).saturating_sub(cold(&node.tables)),
     }
 }
 

@@ -102,6 +102,7 @@ pub(super) fn metrics(node: &Node, now: Now) -> String {
     cluster_metrics(node, &mut out);
     peer_metrics(node, now, &mut out);
     storage_metrics(node, &mut out);
+    spill_metrics(node, &mut out);
     out.text
 }
 
@@ -193,6 +194,18 @@ fn peer_metrics(node: &Node, now: Now, out: &mut Metrics) {
     };
     out.begin("peer_clock_offset_seconds", "By how much its clock is ahead of this node's.")
         .by("peer", peers().filter_map(offset));
+}
+
+fn spill_metrics(node: &Node, out: &mut Metrics) {
+    let Some(spill) = super::spill::report(node) else { return };
+    out.begin("spill_limit_bytes", "max-spill.").is(spill.limit_bytes);
+    out.begin("spill_cold_bytes", "The data that are not in memory.").is(spill.cold_bytes);
+    out.begin("spill_file_bytes", "The part of the scratch file that is in use.")
+        .is(spill.file_bytes);
+    out.begin("spill_reads_total", "Pages read from the scratch file.").is(spill.reads);
+    out.begin("spill_writes_total", "Pages written to it.").is(spill.writes);
+    out.begin("spill_wait_seconds_total", "Time that the event loop has waited for it.")
+        .is(seconds(spill.waited_us));
 }
 
 fn storage_metrics(node: &Node, out: &mut Metrics) {

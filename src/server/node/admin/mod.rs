@@ -17,4 +17,5 @@ pub(crate) mod overview;
 pub(crate) mod pages;
 pub(crate) mod script_info;
 mod shards;
+mod spill;
 pub(crate) mod status;

@@ -5,7 +5,7 @@ use super::{
     info::{self, Process},
     keyspace::Numbered,
 };
-use crate::{monitoring::lines::line, peers::Peers};
+use crate::{capacity::memory::used, monitoring::lines::line, peers::Peers};
 use base::{proto::Args, time::Now};
 use data::{
     store::strong::{StrongDb, Tables},
@@ -60,8 +60,8 @@ impl NodeInfo for ScriptInfo<'_> {
 impl ScriptInfo<'_> {
     fn memory(&self, tables: &Tables, text: &mut String) {
         let (monitoring, settings) = (self.process.monitoring, &self.process.setup.settings);
-        let counted = self.leaderless_memory + tables.memory();
-        monitoring.stats.load.write_memory(counted, settings.memory_max, text);
+        let used = used(self.leaderless_memory + tables.memory(), tables, settings);
+        monitoring.stats.load.write_memory(used, settings.memory_max, text);
         line(text, format_args!("maxmemory_policy:{}", settings.policy));
     }
 

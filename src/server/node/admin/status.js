@@ -304,12 +304,18 @@ function historyCard(history) {
   return card("History goes back", time(span_ms), joined(details));
 }
 
+function spillCard({ cold_bytes, limit_bytes, waiting_percent }) {
+  const details = [`of ${bytes(limit_bytes)}`, `waiting for it ${waiting_percent} % of the time`];
+  return card("Data on disk", bytes(cold_bytes), joined(details));
+}
+
 function showNode(status) {
-  const { memory, disk } = status;
+  const { memory, spill, disk } = status;
   fill("node", joined([status.node, `version ${status.version}`, `up for ${time(status.uptime_ms)}`]));
   const limit = memory.limit_bytes && `of ${bytes(memory.limit_bytes)}`;
   fill("figures", [
     card("Data", bytes(memory.data_bytes), joined([limit, `process: ${bytes(memory.resident_bytes)}`])),
+    ...(spill ? [spillCard(spill)] : []),
     card("Free disk", bytes(disk.free_bytes), `of ${bytes(disk.total_bytes)}`),
     historyCard(status.history),
     timeCard(status.time),

@@ -17,6 +17,8 @@ use super::{members::MemberMemory, neighbours::Neighbours, reclaim::Lack};
 
 /// A change of the free memory by the room divided by this is reported at once.
 const NEWS_PART: u64 = 8;
+/// So is a change of the data's limit by the limit of the process divided by this, while values can't be spilled.
+const SPILL_NEWS_PART: u64 = 64;
 /// Memory that is freed stays resident for a while. Only what has been resident for this long counts as needed.
 const SETTLING: Millis = Millis(2000);
 /// A write is in fewer than this many queues at a time. Each gets that part of the free memory, but between the room
@@ -42,8 +44,10 @@ const READ_MIN_PART: u64 = 512;
 /// The bytes that a node holds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Ledger {
-    /// Keys, values, tombstones and indexes.
+    /// The keys, values, tombstones and indexes that are in memory.
     pub(crate) data: u64,
+    /// The rest of the cluster's data, which is or will be in the scratch file. A member that does not spill holds it.
+    pub(crate) cold: u64,
     /// Old values, for undo and snapshots.
     pub(crate) old_values: u64,
     /// Requests that have been read, and are not answered yet.
@@ -146,7 +150,13 @@ pub(crate) struct Budget {
     ceiling: Option<u64>,
     pub(crate) members: MemberMemory,
     /// The free bytes that this node has last told its peers.
-    pub(crate) reported_free: u64,
+    reported_free: u64,
+    /// The limit of the data that it has last told them.
+    reported_data_max: u64,
+    /// The setting `max-spill`.
+    spill_max: u64,
+    /// The part of it that is of use: less than all while the hot data can't be kept down.
+    pub(crate) usable_spill: u64,
 }
 
 /// The resident memory that the ledger does not explain.
@@ -170,12 +180,28 @@ impl Budget {
         }
     }
 
+    pub(crate) const fn set_spill_max(&mut self, size: u64) {
+        self.spill_max = size;
+    }
+
+    pub(crate) fn set_usable_spill(&mut self, size: u64) {
+        if size != self.usable_spill {
+            self.usable_spill = size;
+            self.follow_neighbours();
+        }
+    }
+
+    /// Returns the bytes of data that this process can keep in memory beside other programs, or `u64::MAX`.
+    pub(crate) fn hot_limit(&self) -> u64 {
+        if self.limit == 0 { u64::MAX } else { self.left().planned() }
+    }
+
     /// Handles a measurement of the process. The ledger must be current. `counted` is the size of the data as it is
-    /// compared with their limit.
+    /// compared with their limit, once this node has caught up.
     pub(crate) fn on_resident(&mut self, now: Instant, resident: u64, counted: u64) {
         // The incoming data will reuse what is still resident of the keys that they replace.
         let latest = resident.saturating_sub(self.ledger.total() + self.ledger.incoming);
-        let (data, counted) = (self.ledger.final_data(), counted + self.ledger.incoming);
+        let data = self.ledger.final_data();
         let unlisted = self.unlisted.get_or_insert(Unlisted { latest, lows: [0; 2], since: now });
         let is_new_period = unlisted.since + SETTLING <= now;
         if is_new_period {
@@ -220,18 +246,33 @@ impl Budget {
         let left = self.left();
         // The neighbours have peaks too, so the margin stays that of the whole limit.
         let reserve = self.report().margin().max(left.limit / RESERVE_PART);
-        let size = left.limit.saturating_sub(self.lasting() + reserve).clamp(1, left.data_max());
+        let size = left.limit.saturating_sub(self.lasting() + reserve).clamp(1, left.planned());
+        let size = size.saturating_add(self.usable_spill);
         self.neighbours.set_own((left.limit < self.limit).then_some(size));
     }
 
-    pub(crate) fn report(&self) -> MemoryReport {
-        let ceiling = self.ceiling.unwrap_or(u64::MAX);
-        MemoryReport { limit: self.limit, unlisted: self.settled(), ceiling }
+    /// Returns the report for the peers and the free bytes, and notes that they have been told.
+    pub(crate) fn take_report(&mut self) -> (MemoryReport, u64) {
+        (self.reported_free, self.reported_data_max) = (self.free(), self.report().data_max());
+        (self.report(), self.reported_free)
     }
 
-    /// Whether the free memory has changed so much that the peers should not wait for the next regular report.
+    pub(crate) fn report(&self) -> MemoryReport {
+        let mut ceiling = self.ceiling.unwrap_or(u64::MAX);
+        if self.usable_spill < self.spill_max {
+            ceiling =
+                ceiling.min(MemoryReport::unmeasured(self.limit).planned() + self.usable_spill);
+        }
+        MemoryReport { limit: self.limit, unlisted: self.settled(), ceiling, spill: self.spill_max }
+    }
+
+    /// Whether the free memory or the limit of the data has changed so much that the peers should not wait for the next
+    /// regular report.
     pub(crate) fn has_news(&self) -> bool {
         self.free().abs_diff(self.reported_free) > self.room() / NEWS_PART
+            || (self.spill_max > 0
+                && self.report().data_max().abs_diff(self.reported_data_max)
+                    > self.limit / SPILL_NEWS_PART)
     }
 
     /// Returns the data that fit the smallest member, or 0 if this node has no limit.
@@ -253,10 +294,12 @@ impl Budget {
 
     /// Like [`Budget::room`], for the member that has least.
     fn smallest_room(&self) -> u64 {
-        self.members
-            .reports()
-            .map(|it| it.room_beside(self.ledger.final_data()))
-            .fold(self.room(), u64::min)
+        let hot = self.ledger.final_data();
+        let data_of = |peer: MemoryReport| match peer.spill {
+            0 => hot + self.ledger.cold,
+            _ => hot.min(peer.planned()),
+        };
+        self.members.reports().map(|it| it.room_beside(data_of(it))).fold(self.room(), u64::min)
     }
 
     /// Returns the part of the room that the ledger leaves.
@@ -396,7 +439,7 @@ mod tests {
     fn measure(budget: &mut Budget, seconds: std::ops::Range<u64>, resident: u64) {
         for half in 2 * seconds.start..2 * seconds.end {
             let now = Instant::from_micros(half * 500_000);
-            budget.on_resident(now, resident * MIB, budget.ledger.data);
+            budget.on_resident(now, resident * MIB, budget.ledger.final_data());
         }
     }
 

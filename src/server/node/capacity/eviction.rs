@@ -246,9 +246,11 @@ impl Eviction {
 /// Whether the policy allows any key to be evicted.
 pub(crate) fn has_candidates(
     databases: Databases<'_>,
-    Settings { policy, caches, .. }: &Settings,
+    Settings { policy, caches, holds_eviction, .. }: &Settings,
 ) -> bool {
-    policy.order.is_some() && caches.iter().any(|db| has_evictable(databases, db, policy.volatile))
+    policy.order.is_some()
+        && !holds_eviction
+        && caches.iter().any(|db| has_evictable(databases, db, policy.volatile))
 }
 
 /// Whether the policy would evict keys of some database if that database were listed in `max-memory-databases`.
@@ -264,7 +266,7 @@ pub(super) fn spares_a_database(
 /// only when the data are near their limit.
 pub(crate) fn futility(databases: Databases<'_>, settings: &Settings) -> Option<Advice> {
     let Settings { policy, caches, .. } = settings;
-    if policy.order.is_none() || has_candidates(databases, settings) {
+    if policy.order.is_none() || settings.holds_eviction || has_candidates(databases, settings) {
         return None;
     }
     let limit = settings.data_limit();

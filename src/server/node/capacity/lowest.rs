@@ -58,7 +58,7 @@ impl Lowest {
     pub(crate) fn applied_to(&self, now: Instant, own: &Settings) -> Settings {
         match self.received {
             Some((memory_max, policy, until)) if now < until => {
-                Settings { memory_max, policy, ..*own }
+                Settings { memory_max, policy, spill_in_force: 0, ..*own }
             }
             _ => *own,
         }

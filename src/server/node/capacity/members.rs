@@ -12,7 +12,7 @@ use base::{
     time::{Instant, Millis},
 };
 
-use super::report::MemoryReport;
+use super::{report::MemoryReport, spill::SpillRange};
 use crate::wire::Frame;
 
 /// A member that the cluster goes by stays until the data exceed its share by the share divided by this. That is more
@@ -32,11 +32,53 @@ pub(crate) struct DataSize {
     pub(crate) bytes: u64,
 }
 
+/// The settings that decide how much data a member holds, in bytes. 0 stands for none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MemberLimits {
+    /// The limit of the process.
+    pub(crate) process: u64,
+    pub(crate) memory_max: u64,
+    pub(crate) spill_max: u64,
+}
+
+impl MemberLimits {
+    /// Returns what the member holds, in a cluster whose largest `max-spill` is `largest_spill`. Its `max-memory`
+    /// counts only if it has less than that, because it is otherwise meant to limit the data.
+    pub(crate) fn share(self, largest_spill: u64) -> Share {
+        let of_process = match self.process {
+            0 => u64::MAX,
+            limit => MemoryReport::unmeasured(limit).planned(),
+        };
+        let has_memory_max = self.memory_max > 0 && self.spill_max < largest_spill;
+        let memory = if has_memory_max { of_process.min(self.memory_max) } else { of_process };
+        Share { memory, spill: self.spill_max }
+    }
+}
+
+/// The bytes of data that a member is planned to hold.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Share {
+    memory: u64,
+    spill: u64,
+}
+
+impl Share {
+    pub(crate) const fn total(self) -> u64 {
+        self.memory.saturating_add(self.spill)
+    }
+
+    /// Whether `bytes` of data are too many.
+    pub(crate) fn is_exceeded_by(self, bytes: u64, is_entering: bool) -> bool {
+        let part = if is_entering { ENTERING_PART } else { STAYING_PART };
+        let tolerance = if planted(Mutant::DropsFullMember) { 0 } else { self.memory / part };
+        bytes > self.total().saturating_add(tolerance)
+    }
+}
+
 /// The contents of a [`Frame::MemoryUsage`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// The limit of the sender's process, or 0 for none.
-    pub(crate) limit: u64,
+    pub(crate) limits: MemberLimits,
     pub(crate) data: DataSize,
     pub(crate) is_too_small: bool,
     pub(crate) is_receiver_too_small: bool,
@@ -45,38 +87,46 @@ pub struct Usage {
 impl Usage {
     #[must_use]
     pub const fn of_frame(frame: Frame<'_>) -> Option<Self> {
-        let Frame::MemoryUsage { limit, index, bytes, is_too_small, is_receiver_too_small } = frame
+        let Frame::MemoryUsage {
+            limit,
+            memory_max,
+            spill_max,
+            index,
+            bytes,
+            is_too_small,
+            is_receiver_too_small,
+        } = frame
         else {
             return None;
         };
-        Some(Self { limit, data: DataSize { index, bytes }, is_too_small, is_receiver_too_small })
+        let limits = MemberLimits { process: limit, memory_max, spill_max };
+        Some(Self { limits, data: DataSize { index, bytes }, is_too_small, is_receiver_too_small })
     }
 
     pub(crate) const fn frame(self) -> Frame<'static> {
-        let Self { limit, data: DataSize { index, bytes }, is_too_small, is_receiver_too_small } =
+        let Self { limits, data: DataSize { index, bytes }, is_too_small, is_receiver_too_small } =
             self;
-        Frame::MemoryUsage { limit, index, bytes, is_too_small, is_receiver_too_small }
+        let MemberLimits { process: limit, memory_max, spill_max } = limits;
+        Frame::MemoryUsage {
+            limit,
+            memory_max,
+            spill_max,
+            index,
+            bytes,
+            is_too_small,
+            is_receiver_too_small,
+        }
     }
-}
-
-/// Returns the bytes of data that a process with this limit is planned to hold.
-pub(crate) fn share_of(limit: u64) -> u64 {
-    if limit == 0 { u64::MAX } else { MemoryReport::unmeasured(limit).data_max() }
-}
-
-/// Whether `bytes` of data are too many for a process with this limit.
-pub(crate) fn exceeds(bytes: u64, limit: u64, is_entering: bool) -> bool {
-    let (share, part) = (share_of(limit), if is_entering { ENTERING_PART } else { STAYING_PART });
-    let tolerance = if planted(Mutant::DropsFullMember) { 0 } else { share / part };
-    bytes > share.saturating_add(tolerance)
 }
 
 /// What a node knows about itself when it judges the members.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Own {
     pub(crate) id: NodeId,
-    pub(crate) limit: u64,
+    pub(crate) limits: MemberLimits,
     pub(crate) data: DataSize,
+    /// The part of the data that is in the scratch file.
+    pub(crate) cold: u64,
     /// The bytes of the entries that are not applied yet, such as the first pieces of a large one.
     pub(crate) unapplied: u64,
     pub(crate) quorums: Quorums,
@@ -88,32 +138,46 @@ pub(crate) struct Own {
 #[derive(Clone, Copy, Debug, Default)]
 struct Verdict {
     is_too_small: bool,
-    /// The member's limit at the time.
-    limit: u64,
+    /// The member's limits at the time.
+    limits: MemberLimits,
 }
 
 impl Verdict {
-    const fn is_entering_with(self, limit: u64) -> bool {
-        self.is_too_small || limit < self.limit
+    const fn is_entering_with(self, limits: MemberLimits) -> bool {
+        self.is_too_small
+            || limits.process < self.limits.process
+            || limits.spill_max < self.limits.spill_max
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct PeerMemory {
-    report: MemoryReport,
+    limits: MemberLimits,
+    /// The last report, while the peer is in reach and has the same limits.
+    measured: Option<MemoryReport>,
     /// The bytes that the peer has free, while it is in reach.
     free: Option<u64>,
     verdict: Verdict,
 }
 
+impl PeerMemory {
+    /// Returns `None` if the peer's process has no limit.
+    fn report(&self) -> Option<MemoryReport> {
+        let MemberLimits { process, spill_max: spill, .. } = self.limits;
+        let report = self.measured.unwrap_or_else(|| MemoryReport::unmeasured(process));
+        (process > 0).then_some(MemoryReport { spill, ..report })
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberMemory {
-    /// The peers that have a limit.
+    /// The peers that have reported their limits.
     peers: BTreeMap<NodeId, PeerMemory>,
     /// What the peers have lately reported, and when.
     usages: BTreeMap<NodeId, (Usage, Instant)>,
     own: Verdict,
-    /// The bytes of the cluster's data and of this node's with its unapplied entries, at the last judgement.
+    spill_range: SpillRange,
+    /// The bytes of the cluster's data and of this node's hot data with its unapplied entries, at the last judgement.
     cluster_bytes: u64,
     own_bytes: u64,
     /// Whether this node's data outgrow its memory on their way to the cluster's, which fit.
@@ -127,20 +191,17 @@ pub(crate) struct MemberMemory {
 /// Reports.
 impl MemberMemory {
     pub(crate) fn on_reported(&mut self, from: NodeId, report: MemoryReport, free: u64) {
-        let verdict = self.peers.get(&from).map(|peer| peer.verdict).unwrap_or_default();
-        self.peers.insert(from, PeerMemory { report, free: Some(free), verdict });
+        let peer = self.peers.entry(from).or_default();
+        (peer.limits.process, peer.measured, peer.free) = (report.limit, Some(report), Some(free));
     }
 
     pub(crate) fn on_usage(&mut self, now: Instant, from: NodeId, usage: Usage) {
         self.usages.insert(from, (usage, now));
-        let report = MemoryReport::unmeasured(usage.limit);
-        if usage.limit == 0 {
-            self.peers.remove(&from);
-        } else if let Some(peer) = self.peers.get_mut(&from) {
-            peer.report = if peer.report.limit == usage.limit { peer.report } else { report };
-        } else {
-            self.peers.insert(from, PeerMemory { report, free: None, verdict: Verdict::default() });
+        let (peer, limits) = (self.peers.entry(from).or_default(), usage.limits);
+        if (peer.limits.process, peer.limits.spill_max) != (limits.process, limits.spill_max) {
+            peer.measured = None;
         }
+        (peer.limits, peer.free) = (limits, peer.free.filter(|_| limits.process > 0));
     }
 
     /// Forgets the former members. Of a member that is out of reach only the limit still counts.
@@ -148,7 +209,7 @@ impl MemberMemory {
         self.peers.retain(|id, _| members(*id));
         self.usages.retain(|id, _| members(*id));
         for (_, peer) in self.peers.iter_mut().filter(|(id, _)| !in_reach.contains(**id)) {
-            (peer.report, peer.free) = (MemoryReport::unmeasured(peer.report.limit), None);
+            (peer.measured, peer.free) = (None, None);
         }
     }
 
@@ -156,19 +217,45 @@ impl MemberMemory {
         self.usages.retain(|_, (_, at)| now < *at + USAGE_VALID);
     }
 
-    pub(crate) fn has_limits(&self) -> bool {
-        !self.peers.is_empty()
+    /// Whether this node's usage is of use to a peer: some member has a limit or spills, or has done so.
+    pub(crate) fn is_usage_wanted_by(&self, peer: NodeId) -> bool {
+        let has_limit = |peer: &PeerMemory| peer.limits.process > 0;
+        self.peers.values().any(has_limit)
+            || self.spill_range.largest > 0
+            || self.usages.contains_key(&peer)
     }
 
     /// Returns the reports of the peers that must have room for what this node accepts.
     pub(super) fn reports(&self) -> impl Iterator<Item = MemoryReport> {
-        self.counted().map(|peer| peer.report)
+        let own_spill = self.own.limits.spill_max;
+        self.counted().filter_map(PeerMemory::report).map(move |report| {
+            let spill =
+                if planted(Mutant::IgnoresSmallestSpill) { own_spill } else { report.spill };
+            MemoryReport { spill, ..report }
+        })
     }
 
     /// Returns the one of them that holds least, and the bytes of data that it holds.
     pub(super) fn smallest(&self) -> Option<(NodeId, u64)> {
         let counted = self.peers.iter().filter(|(_, peer)| !peer.verdict.is_too_small);
-        counted.map(|(id, peer)| (*id, peer.report.data_max())).min_by_key(|(_, size)| *size)
+        let sizes = counted.filter_map(|(id, peer)| Some((*id, peer.report()?.data_max())));
+        sizes.min_by_key(|(_, size)| *size)
+    }
+
+    /// Returns the `max-spill` of each peer that has reported its limits.
+    pub(crate) fn spills(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        self.peers.iter().map(|(id, peer)| (*id, peer.limits.spill_max))
+    }
+
+    /// Returns the range of the members' `max-spill`, at the last judgement.
+    pub(crate) const fn spill_range(&self) -> SpillRange {
+        self.spill_range
+    }
+
+    /// Whether a peer has less `max-spill` than this node goes by, so that no key is evicted for its limit.
+    pub(crate) fn lacks_spill(&self, peer: NodeId) -> bool {
+        self.peers.get(&peer).map_or(0, |peer| peer.limits.spill_max) < self.spill_range.smallest
+            && !planted(Mutant::EvictsForMissingSpill)
     }
 
     /// Returns the bytes that those of them which are in reach have free.
@@ -191,42 +278,58 @@ impl MemberMemory {
         // The index says nothing about databases 1 and 2, of which a node that was away has an outdated copy.
         self.cluster_bytes = if newest.index == own.data.index { newest.bytes } else { bytes };
 
+        let largest = self.spills().map(|(_, spill)| spill).fold(own.limits.spill_max, u64::max);
+        self.spill_range.largest = largest;
         let mut too_small = Votes::default();
-        for (id, PeerMemory { report, verdict, .. }) in &self.peers {
-            let is_over = exceeds(bytes, report.limit, verdict.is_entering_with(report.limit));
-            if (is_over || self.says_too_small(*id)) && self.is_outvoted(report.limit, own) {
+        for (id, PeerMemory { limits, verdict, .. }) in &self.peers {
+            let share = limits.share(largest);
+            let is_over = share.is_exceeded_by(bytes, verdict.is_entering_with(*limits));
+            if (is_over || self.says_too_small(*id)) && self.is_outvoted(share, own) {
                 too_small.add(*id);
             }
         }
         for (id, peer) in &mut self.peers {
-            let verdict =
-                Verdict { is_too_small: too_small.contains(*id), limit: peer.report.limit };
+            let verdict = Verdict { is_too_small: too_small.contains(*id), limits: peer.limits };
             self.has_changed |= verdict.is_too_small != peer.verdict.is_too_small;
             peer.verdict = verdict;
         }
         self.judge_self(own);
+        self.spill_range.smallest = self.smallest_spill(own);
     }
 
     fn judge_self(&mut self, own: Own) {
         // At a start the setting and the system's limit arrive one after the other, which is no change of the limit.
-        let is_entering = (self.own.is_entering_with(own.limit) && !self.usages.is_empty())
+        let is_entering = (self.own.is_entering_with(own.limits) && !self.usages.is_empty())
             || self.usages.values().any(|(usage, _)| usage.is_receiver_too_small);
-        let is_over = exceeds(self.cluster_bytes, own.limit, is_entering);
-        let is_too_small = is_over && self.is_outvoted(own.limit, own);
+        let share = own.limits.share(self.spill_range.largest);
+        let is_over = share.is_exceeded_by(self.cluster_bytes, is_entering);
+        let is_too_small = is_over && self.is_outvoted(share, own);
         self.has_changed |= is_too_small != self.own.is_too_small;
-        self.own = Verdict { is_too_small, limit: own.limit };
+        self.own = Verdict { is_too_small, limits: own.limits };
         // An entry is still in memory when its changes have become data.
-        let bytes = own.data.bytes + 2 * own.unapplied;
+        let bytes = own.data.bytes.saturating_sub(own.cold) + 2 * own.unapplied;
         let has_grown = bytes > std::mem::replace(&mut self.own_bytes, bytes);
-        self.needs_snapshot |= has_grown && !is_over && exceeds(bytes, own.limit, false);
+        let of_process = MemberLimits { process: own.limits.process, ..MemberLimits::default() };
+        self.needs_snapshot |=
+            has_grown && !is_over && of_process.share(0).is_exceeded_by(bytes, false);
     }
 
-    /// Whether a quorum has larger shares than a process with this limit, by more than [`ENTERING_PART`] allows. A
-    /// member that has reported no limit is taken to have none.
-    fn is_outvoted(&self, limit: u64, own: Own) -> bool {
-        let limits = self.peers.iter().map(|(id, peer)| (*id, peer.report.limit));
-        let limits = limits.chain([(own.id, own.limit)]);
-        let no_larger = limits.filter(|(_, other)| !exceeds(share_of(*other), limit, true));
+    /// Returns the `max-spill` that all members have, except for those that are too small (D9).
+    fn smallest_spill(&self, own: Own) -> u64 {
+        if planted(Mutant::IgnoresSmallestSpill) {
+            return own.limits.spill_max;
+        }
+        let of_own = if own.has_earlier_release { 0 } else { own.limits.spill_max };
+        self.counted().map(|peer| peer.limits.spill_max).fold(of_own, u64::min)
+    }
+
+    /// Whether a quorum has larger shares than `share`, by more than [`ENTERING_PART`] allows. A member that has
+    /// reported no limit is taken to have none.
+    fn is_outvoted(&self, share: Share, own: Own) -> bool {
+        let limits = self.peers.iter().map(|(id, peer)| (*id, peer.limits));
+        let total = |limits: MemberLimits| limits.share(self.spill_range.largest).total();
+        let limits = limits.chain([(own.id, own.limits)]);
+        let no_larger = limits.filter(|(_, other)| !share.is_exceeded_by(total(*other), true));
         let larger = own.quorums.voters().without(no_larger.map(|(id, _)| id).collect());
         !own.has_earlier_release
             && (own.quorums.is_met(larger) || planted(Mutant::GoesByLargestMember))
@@ -252,10 +355,10 @@ impl MemberMemory {
             && !planted(Mutant::TooSmallMemberStays)
     }
 
-    /// Returns the limit of a peer that is too small, unless it seems to be down as well.
-    pub(crate) fn limit_if_too_small(&self, peer: NodeId) -> Option<u64> {
+    /// Returns the limits of a peer that is too small, unless it seems to be down as well.
+    pub(crate) fn limits_if_too_small(&self, peer: NodeId) -> Option<MemberLimits> {
         let (usage, _) = self.usages.get(&peer).filter(|_| self.is_peer_too_small(peer))?;
-        Some(usage.limit)
+        Some(usage.limits)
     }
 
     pub(crate) const fn cluster_bytes(&self) -> u64 {
@@ -272,15 +375,17 @@ mod tests {
     /// Lets n0 judge members with these limits, given in MiB like the data. Returns those that are too small.
     fn judge(members: &mut MemberMemory, limits: &[u64], data: u64) -> Vec<u16> {
         let (count, data) = (limits.len() as u16, DataSize { index: 1, bytes: data * MIB });
+        let of_process = |limit| MemberLimits { process: limit * MIB, ..MemberLimits::default() };
         for (id, limit) in (0..).zip(limits).skip(1) {
-            let usage = Usage { limit: limit * MIB, data, ..Usage::default() };
+            let usage = Usage { limits: of_process(*limit), data, ..Usage::default() };
             members.on_usage(Instant::ZERO, NodeId(id), usage);
         }
-        let (limit, quorums) = (limits[0] * MIB, Quorums::any(limits.len() / 2 + 1, count));
+        let quorums = Quorums::any(limits.len() / 2 + 1, count);
         members.judge(Own {
             id: NodeId(0),
-            limit,
+            limits: of_process(limits[0]),
             data,
+            cold: 0,
             unapplied: 0,
             quorums,
             has_earlier_release: false,

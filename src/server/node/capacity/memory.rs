@@ -4,7 +4,10 @@ use std::borrow::Cow;
 
 use data::{
     command::parameters::Settings,
-    store::{Databases, strong::FILES_SOURCE},
+    store::{
+        Databases,
+        strong::{FILES_SOURCE, Tables},
+    },
 };
 
 use super::budget::MemoryReport;
@@ -17,6 +20,24 @@ const TOMBSTONES_FREE: u64 = 64 << 20;
 pub(crate) fn counted(databases: Databases<'_>) -> u64 {
     let (values, tombstones) = databases.resident_bytes();
     values + tombstones.saturating_sub(TOMBSTONES_FREE)
+}
+
+/// Returns the bytes of all data that are in memory.
+#[inline]
+pub(crate) fn resident(databases: Databases<'_>) -> u64 {
+    let (values, tombstones) = databases.store.memory();
+    values + tombstones + databases.strong.hot_memory()
+}
+
+/// Returns the bytes of memory that spilling saves.
+pub(crate) fn cold(tables: &Tables) -> u64 {
+    tables.memory().saturating_sub(tables.hot_memory())
+}
+
+/// Returns the bytes that INFO compares with `max-memory`: the hot data, or the part of all data that `max-spill` does
+/// not cover, whichever is more.
+pub(crate) fn used(counted: u64, tables: &Tables, settings: &Settings) -> u64 {
+    counted.saturating_sub(cold(tables).min(settings.spill_in_force))
 }
 
 /// Returns the bytes that eviction must free.
@@ -51,7 +72,9 @@ pub(crate) fn of_strong<'a>(databases: Databases<'_>, settings: &'a Settings) ->
     let mut raised = Settings { memory_max: 0, ..*settings };
     if is_import && settings.process_limit > 0 {
         // The measured ceiling would include the importer, which measures the process itself.
-        raised.process_data_max = MemoryReport::unmeasured(settings.process_limit).data_max();
+        raised.process_data_max = MemoryReport::unmeasured(settings.process_limit)
+            .planned()
+            .saturating_add(settings.spill_in_force);
     }
     if raised.process_data_max > 0 {
         raised.process_data_max += 2 * raised.data_excess_max();

@@ -32,6 +32,7 @@ mod neighbours;
 pub(crate) mod reclaim;
 mod report;
 pub(crate) mod share;
+pub(crate) mod spill;
 pub(crate) mod stall;
 mod timeline;
 pub(crate) mod usage;
@@ -52,7 +53,11 @@ use usage::{Usage, UsageView};
 
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 const NO_PROCESS_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'. The data \
-    fill their share of max-process-memory, at this node or another member";
+    fill their share of max-process-memory, at this node or another member. With max-spill they can exceed it";
+const NO_SPILL: &str = "OOM command not allowed when used memory > 'maxmemory'. The data fill \
+    the memory and max-spill, or can't be spilled, at this node or another member: see STATUS";
+const MISSING_SPILL: &str = "OOM command not allowed when used memory > 'maxmemory'. Some \
+    members have a lower max-spill than the others, which the data exceed: see STATUS";
 const NO_SYSTEM_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'. Other \
     programs use the memory of this node's container or machine, or that of another member: see STATUS";
 const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory'. Keys are \
@@ -80,6 +85,7 @@ pub(crate) struct Capacity {
     pub(crate) eviction: Eviction,
     pub(crate) loads: loading::Loads,
     pub(crate) lowest: Lowest,
+    pub(crate) spilling: spill::Spilling,
     pub(crate) stalls: stall::Stalls,
     pub(crate) usage: Usage,
 }
@@ -169,7 +175,7 @@ impl Capacity {
         }
         let settings = &*of_strong(databases, settings);
         let leader_evicts = || {
-            settings.data_limit() != settings.memory_max
+            settings.is_limited_by_process()
                 && settings.caches.has(db)
                 && eviction::has_candidates(databases, settings)
         };
@@ -287,9 +293,13 @@ impl Capacity {
         self.is_out_of_memory(databases, settings).then(|| {
             if has_too_many_tombstones(databases, settings) {
                 TOO_MANY_TOMBSTONES
+            } else if settings.holds_eviction {
+                MISSING_SPILL
             } else if eviction::spares_a_database(databases, settings) {
                 NOT_A_CACHE
-            } else if settings.data_limit() != settings.memory_max {
+            } else if settings.spill_max > 0 {
+                NO_SPILL
+            } else if settings.is_limited_by_process() {
                 NO_PROCESS_MEMORY
             } else {
                 NO_MEMORY

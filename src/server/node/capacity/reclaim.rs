@@ -71,7 +71,7 @@ impl Reclaim {
     pub(crate) fn applied_to(&self, settings: Settings) -> Settings {
         match self.target {
             Some((memory_max, _)) if memory_max < settings.data_limit() => {
-                Settings { memory_max, ..settings }
+                Settings { memory_max, spill_in_force: 0, ..settings }
             }
             _ => settings,
         }

@@ -21,20 +21,26 @@ pub(crate) struct MemoryReport {
     pub(crate) limit: u64,
     /// What the process has lately needed besides its ledger.
     pub(crate) unlisted: u64,
-    /// A limit for the data that results from `unlisted`, or `u64::MAX`.
+    /// A limit for the data that results from `unlisted` or from values that can't be spilled, or `u64::MAX`.
     pub(crate) ceiling: u64,
+    /// The member's `max-spill`.
+    pub(crate) spill: u64,
 }
 
 impl MemoryReport {
     pub(super) fn unmeasured(limit: u64) -> Self {
-        Self { limit, unlisted: UNLISTED_MIN.min(limit / 4), ceiling: u64::MAX }
+        Self { limit, unlisted: UNLISTED_MIN.min(limit / 4), ceiling: u64::MAX, spill: 0 }
     }
 
     pub(super) fn data_max(self) -> u64 {
+        self.planned().saturating_add(self.spill).min(self.ceiling).max(1)
+    }
+
+    /// Returns the bytes of data that the process is planned to hold in memory.
+    pub(super) fn planned(self) -> u64 {
         let reserve =
             (self.limit / RESERVE_PART).max(self.margin() + self.limit / BUFFERS_MIN_PART);
-        let planned = self.limit - reserve - Self::unmeasured(self.limit).unlisted;
-        planned.min(self.ceiling).max(1)
+        (self.limit - reserve - Self::unmeasured(self.limit).unlisted).max(1)
     }
 
     pub(super) fn margin(self) -> u64 {

@@ -132,6 +132,7 @@ impl Node {
         let now = self.replica.wall_clock.read(now);
         self.setup.system_limit = measured.allowed_bytes.unwrap_or(0);
         self.follow_process_limit();
+        super::spill::on_measured(self, now.mono);
         measured.allowed_bytes = Some(self.settings().process_limit).filter(|limit| *limit > 0);
         self.monitoring.on_measured(now.mono, measured, &self.replica, &self.strong);
         // Entries of the strong databases wait in Raft's memory until the disk takes more.

@@ -2,7 +2,7 @@
 //!
 //! This module owns no state. It calls the components in order, and passes each one what it needs from the others.
 
-use super::{memory::passes, roles};
+use super::{memory::passes, roles, spill};
 use crate::{
     Node,
     accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
@@ -69,6 +69,9 @@ impl Node {
         self.watch_state(now);
         self.deliver_answers(now);
         self.end_turn_of_clients(now);
+        if self.tables.spill_file().is_some() {
+            spill::end_turn(self);
+        }
         self.maybe_share_memory(now);
         self.send_frames(now);
         self.count_script_calls(now);
@@ -316,7 +319,7 @@ impl Node {
 
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
-        if self.capacity.budget.members.is_too_small() {
+        if self.capacity.budget.members.is_too_small() || spill::awaits_peer(self) {
             self.capacity.eviction.due_at = None;
             return;
         }
@@ -616,6 +619,7 @@ impl Node {
         let (strong, live) = (&mut self.strong, self.peers.in_reach());
         let (connected, ids) = (strong.replicator.connected(), self.peers.ids);
         if connected != live {
+            self.capacity.spilling.has_met_peer = true;
             let lost = connected.without(live);
             lost.iter(ids).for_each(|id| strong.replicator.handle_disconnected(id));
             live.without(connected).iter(ids).for_each(|id| strong.handle_connected(id));

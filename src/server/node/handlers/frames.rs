@@ -237,7 +237,13 @@ impl Node {
         let heard = self.with_strong(now, |strong, turn| strong.handle_frame(turn, from, part));
         match heard.map_err(Hangup::Strong)? {
             Notification::Limit(limit, policy) => {
-                if self.capacity.lowest.on_heard(now.mono, (limit, policy), &self.setup.settings) {
+                if !self.capacity.budget.members.lacks_spill(from.0)
+                    && self.capacity.lowest.on_heard(
+                        now.mono,
+                        (limit, policy),
+                        &self.setup.settings,
+                    )
+                {
                     self.capacity.eviction.due_at = Some(now.mono);
                 }
             }

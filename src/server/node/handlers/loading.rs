@@ -2,10 +2,15 @@
 
 use std::fmt;
 
+use super::spill;
 use crate::{
     Node,
     admin::diagnosis::describe_refused_snapshot,
-    capacity::loading::{Overflow, kept_in_replay, loadable},
+    capacity::{
+        loading::{Overflow, kept_in_replay, loadable},
+        members::MemberLimits,
+        memory::resident,
+    },
     monitoring::problems::size,
 };
 use base::{
@@ -25,6 +30,8 @@ const EXPIRING: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];
 pub struct Replaying<'a> {
     node: &'a mut Node,
     limit: u64,
+    /// The bytes that the hot data may take, if the node spills.
+    hot_limit: Option<u64>,
     wall_ms: u64,
     /// The bytes of data above which expired values are left out, or `None` once they are.
     keeps_expired_up_to: Option<u64>,
@@ -36,10 +43,15 @@ impl<'a> Replaying<'a> {
         let kept =
             if planted(Mutant::KeepsReplayedEntries) { u64::MAX } else { kept_in_replay(limit) };
         node.strong.set_allowance(Allowance { kept, ..Allowance::default() });
-        Self { node, limit, wall_ms, keeps_expired_up_to: Some(loadable(limit)) }
+        let share = MemberLimits { process: limit, ..MemberLimits::default() }.share(0).total();
+        let hot_limit = node.tables.spill_file().map(|_| share);
+        if hot_limit.is_some() {
+            spill::set_hot_limit(node, share);
+        }
+        Self { node, limit, hot_limit, wall_ms, keeps_expired_up_to: Some(loadable(limit)) }
     }
 
-    /// Replays an entry, and returns the bytes of the data.
+    /// Replays an entry, and returns the bytes of the data in memory.
     #[inline]
     pub fn take(&mut self, mut entry: Entry<'_>) -> u64 {
         if self.keeps_expired_up_to.is_none()
@@ -49,6 +61,11 @@ impl<'a> Replaying<'a> {
             record.value = None;
         }
         self.node.recover(entry);
+        if let Some(limit) = self.hot_limit
+            && !planted(Mutant::LoadsWithoutSpilling)
+        {
+            spill::follow_replay(self.node, limit);
+        }
         free_garbage(self.node);
         if self.keeps_expired_up_to.is_some_and(|most| data_size(self.node) > most) {
             self.leave_out_expired();
@@ -133,8 +150,7 @@ pub(super) fn keep_files_loadable(node: &mut Node) {
 
 #[inline]
 pub(super) fn data_size(node: &Node) -> u64 {
-    let (values, tombstones) = node.databases().resident_bytes();
-    values + tombstones
+    resident(node.databases())
 }
 
 /// Frees at once what a node that serves frees in steps.

@@ -7,7 +7,8 @@ use crate::{
     LinkId, Node,
     capacity::{
         counted,
-        members::{DataSize, Own, Usage},
+        members::{DataSize, MemberLimits, Own, Usage},
+        memory::cold,
     },
     wire::Frame,
 };
@@ -27,8 +28,9 @@ pub(super) fn judge(node: &mut Node) {
     let is_earlier = |peer| node.cluster.protocol_of(peer).is_some_and(|it| it < PROTOCOL);
     let own = Own {
         id: node.members.me(),
-        limit: node.capacity.budget.limit(),
+        limits: own_limits(node),
         data: data_size(node),
+        cold: cold(&node.tables),
         unapplied: node.raft().size_after(node.strong.log().committed().index),
         quorums: node.peers.quorums,
         has_earlier_release: node.cluster.own_protocol() < PROTOCOL
@@ -36,7 +38,8 @@ pub(super) fn judge(node: &mut Node) {
     };
     let members = &mut node.capacity.budget.members;
     members.judge(own);
-    node.capacity.watch.is_on |= members.has_changed || members.needs_snapshot;
+    node.capacity.watch.is_on |=
+        members.has_changed || members.needs_snapshot || members.leads_until.is_some();
 }
 
 /// Acts on the verdicts, at the end of a turn.
@@ -100,7 +103,8 @@ pub(super) fn introduce_to_joiner(node: &mut Node, link: LinkId) {
     if node.cluster.own_protocol() >= PROTOCOL && !budget.members.is_too_small() {
         let (mut data, data_max) = (data_size(node), budget.data_max());
         data.bytes = if data_max == 0 { data.bytes } else { data.bytes.min(data_max) };
-        node.links.send(link, &Usage { limit: budget.limit(), data, ..Usage::default() }.frame());
+        node.links
+            .send(link, &Usage { limits: own_limits(node), data, ..Usage::default() }.frame());
     }
 }
 
@@ -111,16 +115,23 @@ pub(super) fn on_usage(node: &mut Node, now: Now, from: NodeId, frame: Frame<'_>
     }
 }
 
-/// Returns what to tell a peer, or `None` if it would not understand it, or no member is known to have a limit.
+/// Returns what to tell a peer, or `None` if it would not understand it, or has no use for it.
 fn usage_for(node: &Node, peer: NodeId) -> Option<Usage> {
-    let (limit, members) = (node.capacity.budget.limit(), &node.capacity.budget.members);
+    let (limits, members) = (own_limits(node), &node.capacity.budget.members);
     let shared = node.cluster.protocol_of(peer).min(Some(node.cluster.own_protocol()));
-    (shared >= Some(PROTOCOL) && (limit > 0 || members.has_limits())).then(|| Usage {
-        limit,
-        data: data_size(node),
-        is_too_small: members.is_too_small(),
-        is_receiver_too_small: members.is_peer_too_small(peer),
-    })
+    (shared >= Some(PROTOCOL) && (limits.process > 0 || members.is_usage_wanted_by(peer))).then(
+        || Usage {
+            limits,
+            data: data_size(node),
+            is_too_small: members.is_too_small(),
+            is_receiver_too_small: members.is_peer_too_small(peer),
+        },
+    )
+}
+
+pub(crate) const fn own_limits(node: &Node) -> MemberLimits {
+    let (process, settings) = (node.capacity.budget.limit(), node.settings());
+    MemberLimits { process, memory_max: settings.memory_max, spill_max: settings.spill_max }
 }
 
 fn data_size(node: &Node) -> DataSize {

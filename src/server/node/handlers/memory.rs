@@ -3,7 +3,7 @@
 //! This module owns no state. It fills the ledger from the components, and gives each one the share of the room that
 //! the budget has computed.
 
-use super::member_memory;
+use super::{member_memory, spill};
 use crate::{
     LinkId, Node,
     capacity::{
@@ -11,6 +11,7 @@ use crate::{
         budget::{Budget, Demand, InputRoom, Ledger, MemoryReport, Shares, Watch},
         counted,
         eviction::has_candidates,
+        memory::{cold, resident},
         reclaim::{Lack, Reclaim},
     },
     connections::{
@@ -40,7 +41,7 @@ impl Node {
     pub fn handle_resident(&mut self, now: Now, resident_bytes: u64) {
         if self.capacity.budget.limit() > 0 {
             self.capacity.budget.ledger = self.ledger();
-            let counted = counted(self.databases());
+            let counted = counted(self.databases()) + spill::lacking(self);
             self.capacity.budget.on_resident(now.mono, resident_bytes, counted);
             self.capacity.watch.is_on = true;
             self.capacity.loads.resident = resident_bytes;
@@ -122,8 +123,7 @@ impl Node {
         if budget.limit() == 0 {
             return;
         }
-        let (MemoryReport { limit, unlisted, ceiling }, free) = (budget.report(), budget.free());
-        budget.reported_free = free;
+        let (MemoryReport { limit, unlisted, ceiling, .. }, free) = budget.take_report();
         for peer in peers.iter_mut() {
             peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
             let shared = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
@@ -141,7 +141,7 @@ impl Node {
         let Frame::Memory { limit, rest: unlisted, ceiling, free } = frame else { return };
         self.capacity.budget.members.on_reported(
             from,
-            MemoryReport { limit, unlisted, ceiling },
+            MemoryReport { limit, unlisted, ceiling, spill: 0 },
             free,
         );
         self.follow_data_limit();
@@ -149,11 +149,13 @@ impl Node {
 
     pub(super) fn follow_data_limit(&mut self) {
         member_memory::judge(self);
+        spill::follow_limits(self);
         let data_max = self.capacity.budget.data_max();
         let lowest = data_max.min(self.growth_max().unwrap_or(u64::MAX));
         self.setup.settings.process_data_max =
             if planted(Mutant::EvictsForNeighbours) { lowest } else { data_max };
         self.capacity.is_near_limit = counted(self.databases()) > lowest / 4 * 3 && lowest > 0;
+        spill::follow_members(self);
     }
 }
 
@@ -171,7 +173,7 @@ impl Node {
     #[inline(never)]
     fn share_memory(&mut self, now: Now) {
         if self.capacity.budget.limit() == 0 {
-            return self.lift_shares(now);
+            return lift_shares(self, now);
         }
         self.capacity.budget.ledger = self.ledger();
         let declines_snapshots = super::loading::watch_snapshot(self, now);
@@ -221,36 +223,21 @@ impl Node {
         self.drop_stalled_snapshots(now, shares.holds_large_writes);
     }
 
-    /// Returns to the fixed limits, because the process has none any more.
-    fn lift_shares(&mut self, now: Now) {
-        (self.capacity.watch, self.setup.shares) = (Watch::default(), Shares::default());
-        self.strong.set_allowance(self.setup.shares.allowance);
-        self.strong.replicator.declines_snapshots = false;
-        self.replica.set_outbox_size_max(self.setup.outbox_size_max());
-        (self.capacity.backpressure, self.capacity.waits, self.capacity.reclaim) =
-            Default::default();
-        self.clients.table.limits.output_pause = self.setup.limits.output_pause;
-        self.clients.table.set_room(usize::MAX, usize::MAX, 0);
-        let (all, timing) = (u64::MAX / 8, &self.setup.timing);
-        let room = InputRoom { available: all, kept_for_oldest: 0, cost_max: all };
-        self.clients.table.admit_inputs(now, room, timing);
-    }
-
     fn ledger(&self) -> Ledger {
-        let (values, tombstones) = self.databases().resident_bytes();
         let outboxes: usize = self.replica.streams().map(|stream| stream.outbox().len()).sum();
         let unwritten = outboxes + self.links.unsent_size() + self.group_commit.gathered();
         let table = &self.clients.table;
         let buffers = table.unshared().saturating_sub(table.unfilled_input());
-        let cluster_bytes = self.capacity.budget.members.cluster_bytes();
+        let incoming = spill::incoming(self);
         Ledger {
-            data: values + tombstones,
+            data: resident(self.databases()),
+            cold: cold(&self.tables) + spill::lacking(self) - incoming,
             old_values: self.tables.overhead() as u64,
             requests: (self.under_way().1 + self.strong.received_size()) as u64,
             replies: self.strong.replies_size() as u64,
             clients: (buffers + self.strong.sessions.stalled_size()) as u64,
             replication: self.strong.log().entries_size() + unwritten as u64,
-            incoming: cluster_bytes.saturating_sub(counted(self.databases())),
+            incoming,
         }
     }
 
@@ -296,6 +283,20 @@ impl Node {
     }
 }
 
+/// Returns to the fixed limits, because the process has none any more.
+fn lift_shares(node: &mut Node, now: Now) {
+    (node.capacity.watch, node.setup.shares) = (Watch::default(), Shares::default());
+    node.strong.set_allowance(node.setup.shares.allowance);
+    node.strong.replicator.declines_snapshots = false;
+    node.replica.set_outbox_size_max(node.setup.outbox_size_max());
+    (node.capacity.backpressure, node.capacity.waits, node.capacity.reclaim) = Default::default();
+    node.clients.table.limits.output_pause = node.setup.limits.output_pause;
+    node.clients.table.set_room(usize::MAX, usize::MAX, 0);
+    let (all, timing) = (u64::MAX / 8, &node.setup.timing);
+    let room = InputRoom { available: all, kept_for_oldest: 0, cost_max: all };
+    node.clients.table.admit_inputs(now, room, timing);
+}
+
 /// Frees what the buffers of replication keep for reuse. That is up to 2 MiB each, which the ledger does not count.
 fn free_spare_buffers(node: &mut Node) {
     node.links.free_spare();
@@ -304,9 +305,12 @@ fn free_spare_buffers(node: &mut Node) {
     node.tables.old_values.free_spare();
 }
 
-/// Whether keys may be evicted for a large write. They are not while it is other programs that take the memory.
+/// Whether keys may be evicted for a large write. They are not while it is other programs that take the memory, nor
+/// where values are spilled: evicting those would free next to nothing.
 fn evicts_for_writes(node: &Node) -> bool {
-    has_candidates(node.databases(), node.settings()) && node.growth_max().is_none()
+    has_candidates(node.databases(), node.settings())
+        && node.growth_max().is_none()
+        && node.capacity.budget.members.spill_range().largest == 0
 }
 
 /// Returns the bytes of data that may make way for one large write: what exceeds half of their limit.

@@ -54,11 +54,14 @@ pub(crate) enum Kind {
     EvictsNothing,
     SettingsDiffer,
     KeysNotCopied,
+    SpillFull,
+    SpillSlow,
+    SpillDiffers,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 46] = [
+    pub(crate) const NAMES: [&str; 49] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -105,6 +108,9 @@ impl Kind {
         "evicts_nothing",
         "settings_differ",
         "keys_not_copied",
+        "spill_full",
+        "spill_slow",
+        "spill_differs",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -139,6 +145,7 @@ impl Kind {
             Self::FileRefused | Self::AclFileDiffers => Some("files"),
             Self::IndexBuilding | Self::IndexFailed => Some("indexes"),
             Self::MemoryTooSmall | Self::MemberTooSmall => Some("memory"),
+            Self::SpillFull | Self::SpillSlow | Self::SpillDiffers => Some("spill"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull | Self::DiskStalled | Self::MemberStalled => {
                 Some("disk")

@@ -58,7 +58,7 @@ pub fn ask_to_be_added(
         frames.next().and_then(read_response)
         && let Some(usage) = frames.next().and_then(MemoryUsage::of_frame)
         && !configuration.at(own).is_some_and(|listed| listed.is_voter)
-        && let Some(why) = usage.objection_to_join(memory_limit)
+        && let Some(why) = usage.objection_to_join(memory_limit, 0)
     {
         return Ok(JoinResponse::Refused(why));
     }

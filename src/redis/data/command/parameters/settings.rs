@@ -94,10 +94,14 @@ macro_rules! settings {
             pub memory_excess: u64,
             /// The bytes that the process may use, by `max-process-memory` or by the system, or 0 if neither limits it.
             pub process_limit: u64,
-            /// The bytes of data that fit the process of every member, or 0 without a `process_limit`.
+            /// The bytes of data that fit the process and the `max-spill` of every member, or 0 without a `process_limit`.
             pub process_data_max: u64,
             /// The setting `max-spill`, in bytes. It is read only at startup.
             pub spill_max: u64,
+            /// The bytes by which spilling raises `max-memory`: what every member can spill.
+            pub spill_in_force: u64,
+            /// Whether no key is evicted, because some members lack the `max-spill` with which the data have grown.
+            pub holds_eviction: bool,
             /// The highest value allowed for `maxclients`: its default, or less if the limit on open files at startup
             /// was too low.
             pub clients_ceiling: usize,
@@ -124,6 +128,8 @@ macro_rules! settings {
                     process_limit: 0,
                     process_data_max: 0,
                     spill_max: 0,
+                    spill_in_force: 0,
+                    holds_eviction: false,
                     has_file: false,
                     has_password: false,
                     synced,
@@ -381,8 +387,22 @@ impl Settings {
     #[inline]
     #[must_use]
     pub const fn data_limit(&self) -> u64 {
-        let is_lower = self.process_data_max > 0 && self.process_data_max < self.memory_max;
-        if is_lower || self.memory_max == 0 { self.process_data_max } else { self.memory_max }
+        if self.is_limited_by_process() {
+            self.process_data_max
+        } else if self.memory_max == 0 {
+            0
+        } else {
+            self.memory_max.saturating_add(self.spill_in_force)
+        }
+    }
+
+    /// Whether [`Settings::data_limit`] follows from the memory of a process, and not from `max-memory`.
+    #[inline]
+    #[must_use]
+    pub const fn is_limited_by_process(&self) -> bool {
+        self.process_data_max > 0
+            && (self.memory_max == 0
+                || self.process_data_max < self.memory_max.saturating_add(self.spill_in_force))
     }
 
     /// Returns the bytes by which one write may exceed [`Settings::data_limit`].
@@ -398,7 +418,12 @@ impl Settings {
     pub const fn data_excess_max(&self) -> u64 {
         match self.process_data_max {
             0 => u64::MAX,
-            data_max => data_max - self.data_limit() + data_max / PROCESS_PART,
+            data_max => {
+                // What `max-spill` adds is no memory that the excess could take.
+                let is_raised = self.spill_max > 0 && data_max > self.process_limit;
+                let memory = if is_raised { self.process_limit } else { data_max };
+                data_max - self.data_limit() + memory / PROCESS_PART
+            }
         }
     }
 

@@ -1,0 +1,292 @@
+//! Members with `max-spill` (`docs/internals/memory.md#spilling`). The limits are scaled down.
+
+use base::{probe::Mutant, protocol::Protocol};
+
+use crate::{
+    member_memory::{LARGE, Members, SMALL},
+    three::holds_but_not_with,
+};
+
+/// With this `max-spill`, the limit [`SMALL`] holds about 610 values, and without it 116.
+const SPILL: u64 = 10_000_000;
+const MAX_MEMORY: &str = "CONFIG SET maxmemory 2300000";
+
+/// What limits the memory of the members.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Limit {
+    Process,
+    MaxMemory,
+}
+
+const LIMITS: [Limit; 2] = [Limit::Process, Limit::MaxMemory];
+
+/// Returns three members with these `max-spill`, and their indexes in the same order. The first one leads.
+fn three(policy: &'static str, limit: Limit, spills: [u64; 3]) -> (Members, [usize; 3]) {
+    let (mut members, nodes) = Members::three(policy);
+    for (node, spill) in nodes.into_iter().zip(spills) {
+        members.set_spill(node, spill);
+        members.limits[node] = if limit == Limit::Process { SMALL } else { LARGE };
+        if limit == Limit::MaxMemory {
+            assert_eq!(members.stage.ask(node, MAX_MEMORY), "+OK");
+        }
+    }
+    members.run(1000);
+    (members, nodes)
+}
+
+fn restart_with(members: &mut Members, limit: Limit, node: usize, spill: u64) {
+    members.stage.kill(node);
+    members.start(node);
+    members.set_spill(node, spill);
+    if limit == Limit::MaxMemory {
+        assert_eq!(members.stage.ask(node, MAX_MEMORY), "+OK");
+    }
+}
+
+fn ask(members: &mut Members, node: usize, request: &str) -> String {
+    let client = members.stage.send(node, request);
+    members.stage.heard_in_full(client)
+}
+
+fn info(members: &mut Members, node: usize, name: &str) -> u64 {
+    let text = ask(members, node, "INFO memory");
+    let value = text.split_whitespace().find_map(|it| it.strip_prefix(name)?.strip_prefix(':'));
+    value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no {name} in {text}"))
+}
+
+/// Returns the number of keys that a member has, even if it serves none.
+fn keys_held(members: &Members, node: usize) -> u64 {
+    members.stage.cluster.node(node).expect("it is up").tables().keys.totals().keys
+}
+
+#[test]
+fn the_data_exceed_the_memory_by_max_spill_and_then_writes_get_an_error_that_names_it() {
+    for limit in LIMITS {
+        let (mut members, nodes @ [leader, other, _]) = three("noeviction", limit, [SPILL; 3]);
+        assert_eq!(members.write(other, 0..500), 500);
+        assert!(info(&mut members, other, "used_memory_dataset") > 10_000_000);
+        assert!((100..125).contains(&members.write(leader, 500..700)), "{limit:?}");
+        let error = ask(&mut members, other, "SET key value");
+        assert!(error.starts_with("-OOM") && error.contains("max-spill"), "{error}");
+        assert!(members.peak < SMALL, "{}", members.peak);
+        for node in nodes {
+            assert!(info(&mut members, node, "spill_hot_bytes") < 1_300_000);
+            assert!(info(&mut members, node, "spill_cold_bytes") > SPILL);
+            assert_eq!(ask(&mut members, node, "GETRANGE {K0}7 19998 20005"), "$2 vv");
+            let problems = members.problems(node).join("\n");
+            assert!(
+                problems.contains("plus max-spill, so writes")
+                    || problems.contains("plus max-spill at"),
+                "{problems}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_status_and_the_metrics_show_the_cold_data_and_the_waits() {
+    let (mut members, [leader, ..]) = three("noeviction", Limit::MaxMemory, [SPILL; 3]);
+    assert_eq!(members.write(leader, 0..300), 300);
+    assert!(ask(&mut members, leader, "CONFIG GET max-spill").ends_with("10000000"));
+    assert!(info(&mut members, leader, "used_memory") < info(&mut members, leader, "maxmemory"));
+    assert_eq!(members.problems(leader), [""; 0]);
+
+    // Each read of the file counts as 0.1 ms.
+    let reads = Vec::from_iter((0..200).map(|key| format!("GETRANGE {{K0}}{key} 0 0"))).join(";");
+    let is_slow = (0..60).any(|_| {
+        (0..8).for_each(|_| drop(members.stage.send(leader, &reads)));
+        members.run(250);
+        members.problems(leader).iter().any(|it| it.starts_with("spill_slow: this node waits"))
+    });
+    let spill = members.status(leader)["spill"].clone();
+    assert!(is_slow && spill["waiting_percent"].as_u64() > Some(50), "{spill}");
+    assert_eq!(spill["cold_bytes"], info(&mut members, leader, "spill_cold_bytes"));
+    assert_eq!(spill["waited_us"], 100 * info(&mut members, leader, "spill_reads"));
+    let client = members.stage.cluster.connect(leader);
+    members.stage.cluster.send(client, b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    let metrics = members.stage.heard_in_full(client);
+    assert!(
+        metrics.contains(&format!("quorate_spill_cold_bytes {}", spill["cold_bytes"])),
+        "{metrics}"
+    );
+    members.run(11_000);
+    assert_eq!(members.problems(leader), [""; 0]);
+}
+
+#[test]
+fn a_turn_starts_no_request_once_it_has_waited_for_the_file() {
+    holds_but_not_with(Mutant::ReadsAreFree, || {
+        let (mut members, [leader, ..]) = three("noeviction", Limit::MaxMemory, [SPILL; 3]);
+        assert_eq!(members.write(leader, 0..400), 400);
+        let waited = |stage: &crate::stage::Stage| {
+            stage
+                .cluster
+                .node(leader)
+                .and_then(|node| node.tables().spill_file())
+                .expect("a file")
+                .waited_nanos()
+        };
+        let (node, now) = members.stage.cluster.drive(leader).expect("it is up");
+        let (start, mut node) =
+            (node.tables().spill_file().expect("a file").waited_nanos(), node.clone());
+        for key in 0..300 {
+            let link = node::LinkId(1000 + key);
+            node.handle_open(now, link, node::Origin::Accepted(node::Addresses::UNKNOWN));
+            node.handle_bytes(now, link, format!("GETRANGE {{K0}}{key} 0 0\r\n").as_bytes());
+        }
+        node.end_inputs(now);
+        (5_000_000..5_500_000).contains(&(waited(&members.stage) - start))
+    });
+}
+
+#[test]
+fn the_smallest_max_spill_applies_and_is_named() {
+    for limit in LIMITS {
+        holds_but_not_with(Mutant::IgnoresSmallestSpill, || {
+            let (mut members, [leader, other, small]) =
+                three("noeviction", limit, [SPILL, SPILL, 0]);
+            let wanted =
+                format!("spill_differs: max-spill is 0.0 MiB at localhost:900{small}, but 9.5 MiB");
+            let is_named = |node| members.problems(node).iter().any(|it| it.starts_with(&wanted));
+            [leader, other, small].into_iter().all(is_named)
+                & (110..125).contains(&members.write(leader, 0..200))
+        });
+    }
+}
+
+#[test]
+fn a_member_of_the_earlier_release_spills_nothing() {
+    for limit in LIMITS {
+        let (mut members, [leader, old, _]) = three("noeviction", limit, [SPILL; 3]);
+        members.stage.cluster.set_protocol(old, Protocol(21));
+        restart_with(&mut members, limit, old, 0);
+        members.run(3000);
+        assert!((110..125).contains(&members.write(leader, 0..200)), "{limit:?}");
+    }
+}
+
+#[test]
+fn a_member_that_returns_without_max_spill_is_too_small_and_the_others_go_on() {
+    for (limit, policy) in
+        LIMITS.into_iter().flat_map(|it| [(it, "noeviction"), (it, "allkeys-lru")])
+    {
+        let (mut members, [forgetful, first, second]) = three(policy, limit, [SPILL; 3]);
+        assert_eq!(members.write(first, 0..300), 300);
+        restart_with(&mut members, limit, forgetful, 0);
+        members.run(5000);
+        assert_eq!((members.write(second, 300..310), members.keys(first)), (10, 314));
+        let [own] = &members.problems(forgetful)[..] else {
+            panic!("{:?}", members.problems(forgetful))
+        };
+        assert!(own.starts_with("memory_too_small") && own.contains("has no max-spill"), "{own}");
+        let [seen] = &members.problems(first)[..] else { panic!("{:?}", members.problems(first)) };
+        assert!(
+            seen.starts_with("member_too_small") && seen.contains("has no max-spill"),
+            "{seen}"
+        );
+
+        restart_with(&mut members, limit, forgetful, SPILL);
+        members.run(5000);
+        assert!(members.is_ready(forgetful) && members.keys(forgetful) == 314);
+    }
+}
+
+#[test]
+fn a_majority_without_max_spill_evicts_nothing_whichever_member_leads() {
+    for limit in LIMITS {
+        holds_but_not_with(Mutant::EvictsForMissingSpill, || {
+            let (mut members, nodes @ [leader, first, second]) =
+                three("allkeys-lru", limit, [SPILL; 3]);
+            assert_eq!(members.write(leader, 0..150), 150);
+            [first, second].into_iter().for_each(|node| restart_with(&mut members, limit, node, 0));
+            members.run(5000);
+            let error = ask(&mut members, leader, "SET key value");
+            let problems = members.problems(leader).join("\n");
+            let is_named =
+                error.contains("a lower max-spill") && problems.contains("no key is evicted");
+            members.stage.kill(leader);
+            members.run(5000);
+            let is_refused = members.write(first, 150..160) == 0;
+            nodes.into_iter().for_each(|node| restart_with(&mut members, limit, node, SPILL));
+            members.run(5000);
+            is_named
+                && is_refused
+                && members.write(first, 150..160) == 10
+                && members.keys(first) == 164
+        });
+    }
+}
+
+#[test]
+fn a_small_excess_over_a_forgotten_setting_is_not_evicted_either() {
+    for limit in LIMITS {
+        holds_but_not_with(Mutant::EvictsForMissingSpill, || {
+            let (mut members, [leader, forgetful, _]) = three("allkeys-lru", limit, [SPILL; 3]);
+            assert_eq!(members.write(leader, 0..118), 118);
+            restart_with(&mut members, limit, forgetful, 0);
+            members.run(5000);
+            members.keys(leader) == 122
+        });
+    }
+}
+
+#[test]
+fn a_member_that_starts_without_max_spill_evicts_nothing_before_it_has_met_another() {
+    holds_but_not_with(Mutant::EvictsForMissingSpill, || {
+        let (mut members, nodes @ [leader, forgetful, other]) =
+            three("allkeys-lru", Limit::MaxMemory, [SPILL; 3]);
+        assert_eq!(members.write(leader, 0..300), 300);
+        assert_eq!(members.stage.ask_in(2, forgetful, "SET key value"), "+OK");
+        [leader, other].into_iter().for_each(|node| members.stage.kill(node));
+        restart_with(&mut members, Limit::MaxMemory, forgetful, 0);
+        assert_eq!(members.stage.ask(forgetful, "CONFIG SET maxmemory-databases 0,2"), "+OK");
+        members.run(1000);
+        assert_eq!(keys_held(&members, forgetful), 304);
+        nodes
+            .into_iter()
+            .for_each(|node| restart_with(&mut members, Limit::MaxMemory, node, SPILL));
+        members.run(5000);
+        members.stage.ask_in(2, leader, "EXISTS key") == ":1"
+    });
+}
+
+#[test]
+fn a_full_cache_goes_on_evicting_while_its_members_get_max_spill_one_by_one() {
+    for limit in LIMITS {
+        let (mut members, [leader, first, second]) = three("allkeys-lru", limit, [0; 3]);
+        for (round, node) in [first, leader, second].into_iter().enumerate() {
+            for keys in (0..15).map(|part| 200 * round + 10 * part) {
+                assert_eq!(members.write(first, keys..keys + 10), 10, "{limit:?} {round}");
+            }
+            assert!((100..125).contains(&members.keys(first)));
+            restart_with(&mut members, limit, node, SPILL);
+            members.run(5000);
+        }
+        assert_eq!(members.write(first, 1000..1200), 200);
+        assert!(members.keys(first) > 300);
+    }
+}
+
+#[test]
+fn a_full_file_is_named_and_limits_the_data_until_it_has_room_again() {
+    let (mut members, [leader, _, full]) = three("noeviction", Limit::Process, [SPILL; 3]);
+    members.scratches[full].set_size_max(2_000_000);
+    let written: usize = (0..40).map(|part| members.write(leader, 10 * part..10 * part + 10)).sum();
+    assert!((190..225).contains(&written) && members.peak < SMALL, "{written} {}", members.peak);
+    let problems = members.problems(full).join("\n");
+    assert!(problems.contains("spill_full") && problems.contains("can't be spilled"), "{problems}");
+    members.scratches[full].set_size_max(usize::MAX);
+    members.run(2000);
+    assert_eq!((members.write(leader, 400..600), members.problems(full).len()), (200, 0));
+}
+
+#[test]
+fn an_empty_member_catches_up_within_its_memory_and_lowers_no_limit() {
+    let (mut members, [leader, _, empty]) = three("allkeys-lru", Limit::Process, [SPILL; 3]);
+    members.stage.kill(empty);
+    assert_eq!(members.write(leader, 0..500), 500);
+    restart_with(&mut members, Limit::Process, empty, SPILL);
+    members.run(5000);
+    assert_eq!((keys_held(&members, empty), members.keys(leader)), (504, 504));
+    assert!(members.peak < SMALL, "{}", members.peak);
+}
