@@ -358,7 +358,7 @@ fn advise_to_start(node: &Node, advice: Advice) -> Advice {
 /// Returns the members out of reach, except those that keep away because they are too small.
 fn stopped(node: &Node) -> Who {
     let members = &node.capacity.budget.members;
-    select(node, |peer| !peer.links.is_live() && members.limit_if_too_small(peer.id).is_none())
+    select(node, |peer| !peer.links.is_live() && members.limits_if_too_small(peer.id).is_none())
 }
 
 /// Adds the rescue to an advice, if members are down and this node would accept the command.

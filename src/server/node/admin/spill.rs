@@ -51,9 +51,7 @@ pub(super) fn problems(node: &Node) -> [Option<(Kind, Advice)>; 3] {
 
 fn full_problem(node: &Node) -> Option<Advice> {
     let stats = node.tables.spill_file()?.stats();
-    // Once nothing needs to be spilled, no write would show that the file has room again.
-    let is_needed = node.capacity.spilling.hot_max.is_some_and(|it| node.tables.hot_memory() > it);
-    (stats.is_full && is_needed).then(|| {
+    stats.is_full.then(|| {
         let text = format!(
             "the scratch file can't be written, so values stay in memory; it holds {}",
             size(stats.used_bytes)

@@ -213,7 +213,7 @@ fn lease(node: &Node, has_problem: bool) -> Option<String> {
 pub(super) fn state(node: &Node, now: Now, peer: &Peer) -> String {
     let link =
         peer.links.dialed().filter(|_| peer.links.is_live()).and_then(|link| node.links.peer(link));
-    if link.is_none() && node.capacity.budget.members.limit_if_too_small(peer.id).is_some() {
+    if link.is_none() && node.capacity.budget.members.limits_if_too_small(peer.id).is_some() {
         return "too little memory".to_owned();
     }
     let Some(open) = link else { return "unreachable".to_owned() };

@@ -37,9 +37,7 @@ pub struct SpillOptions {
 impl Node {
     /// Turns spilling on. The driver calls this before anything is replayed. A later call keeps the first file.
     pub fn set_spill(&mut self, SpillOptions { file, size_max, hot_max }: SpillOptions) {
-        if self.tables.spill_file().is_none() {
-            self.tables.spill_to(file);
-        }
+        self.tables.spill_to(file);
         (self.setup.settings.spill_max, self.capacity.spilling.forced_hot_max) =
             (size_max, hot_max);
         self.capacity.budget.set_spill_max(size_max);
@@ -124,7 +122,8 @@ pub(super) fn follow_limits(node: &mut Node) {
         return;
     }
     // Until the first measurement the system's limit is unknown, and that of the replay stays.
-    if let limit @ ..u64::MAX = hot_limit(node) {
+    let limit = hot_limit(node);
+    if limit < u64::MAX {
         follow_hot_limit(node, limit);
     }
     node.capacity.budget.set_usable_spill(usable_spill(node));
@@ -134,11 +133,7 @@ pub(super) fn follow_limits(node: &mut Node) {
 /// is cold already (D12). What the node has yet to get from the others is added, so that it does not lower their limit.
 fn usable_spill(node: &Node) -> u64 {
     let (databases, spill_max) = (node.databases(), node.settings().spill_max);
-    let hot = resident(databases);
-    // Values that a snapshot shares are spilled after it. No key is evicted meanwhile for a lowered `max-memory`.
-    let is_postponed = is_far_above(hot, node.settings().memory_max)
-        && node.tables.old_values.saved_size().is_some();
-    if node.capacity.spilling.is_balancing || is_postponed || hot <= hot_high(hot_limit(node)) {
+    if node.capacity.spilling.is_balancing || resident(databases) <= hot_high(hot_limit(node)) {
         return spill_max;
     }
     spill_max.min(cold(&node.tables) + lacking(node))
