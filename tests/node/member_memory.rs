@@ -84,8 +84,13 @@ impl Members {
         self.run(3000);
     }
 
-    pub(crate) fn start(&mut self, node: usize) {
+    fn start(&mut self, node: usize) {
+        self.start_with_spill(node, 0);
+    }
+
+    pub(crate) fn start_with_spill(&mut self, node: usize, size_max: u64) {
         self.stage.cluster.restart(node);
+        self.set_spill(node, size_max);
         self.measure(node);
         self.set_policy(node);
     }

@@ -36,15 +36,20 @@ fn three(policy: &'static str, limit: Limit, spills: [u64; 3]) -> (Members, [usi
 
 fn restart_with(members: &mut Members, limit: Limit, node: usize, spill: u64) {
     members.stage.kill(node);
-    members.start(node);
-    members.set_spill(node, spill);
+    members.start_with_spill(node, spill);
     if limit == Limit::MaxMemory {
         assert_eq!(members.stage.ask(node, MAX_MEMORY), "+OK");
     }
 }
 
+fn send(members: &mut Members, node: usize, requests: &str) -> usize {
+    let client = members.stage.cluster.connect(node);
+    members.stage.cluster.send(client, format!("{requests}\r\n").as_bytes());
+    client
+}
+
 fn ask(members: &mut Members, node: usize, request: &str) -> String {
-    let client = members.stage.send(node, request);
+    let client = send(members, node, request);
     members.stage.heard_in_full(client)
 }
 
@@ -72,7 +77,7 @@ fn the_data_exceed_the_memory_by_max_spill_and_then_writes_get_an_error_that_nam
         for node in nodes {
             assert!(info(&mut members, node, "spill_hot_bytes") < 1_300_000);
             assert!(info(&mut members, node, "spill_cold_bytes") > SPILL);
-            assert_eq!(ask(&mut members, node, "GETRANGE {K0}7 19998 20005"), "$2 vv");
+            assert_eq!(ask(&mut members, node, "GETRANGE {K0}7 19998 20005"), "$2\r\nvv\r\n");
             let problems = members.problems(node).join("\n");
             assert!(
                 problems.contains("plus max-spill, so writes")
@@ -87,14 +92,17 @@ fn the_data_exceed_the_memory_by_max_spill_and_then_writes_get_an_error_that_nam
 fn the_status_and_the_metrics_show_the_cold_data_and_the_waits() {
     let (mut members, [leader, ..]) = three("noeviction", Limit::MaxMemory, [SPILL; 3]);
     assert_eq!(members.write(leader, 0..300), 300);
-    assert!(ask(&mut members, leader, "CONFIG GET max-spill").ends_with("10000000"));
+    assert!(ask(&mut members, leader, "CONFIG GET max-spill").ends_with("\n10000000\r\n"));
     assert!(info(&mut members, leader, "used_memory") < info(&mut members, leader, "maxmemory"));
     assert_eq!(members.problems(leader), [""; 0]);
 
     // Each read of the file counts as 0.1 ms.
-    let reads = Vec::from_iter((0..200).map(|key| format!("GETRANGE {{K0}}{key} 0 0"))).join(";");
+    let reads =
+        Vec::from_iter((0..300).map(|key| format!("GETRANGE {{K0}}{key} 0 0"))).join("\r\n");
     let is_slow = (0..60).any(|_| {
-        (0..8).for_each(|_| drop(members.stage.send(leader, &reads)));
+        for _ in 0..10 {
+            send(&mut members, leader, &reads);
+        }
         members.run(250);
         members.problems(leader).iter().any(|it| it.starts_with("spill_slow: this node waits"))
     });
@@ -102,9 +110,7 @@ fn the_status_and_the_metrics_show_the_cold_data_and_the_waits() {
     assert!(is_slow && spill["waiting_percent"].as_u64() > Some(50), "{spill}");
     assert_eq!(spill["cold_bytes"], info(&mut members, leader, "spill_cold_bytes"));
     assert_eq!(spill["waited_us"], 100 * info(&mut members, leader, "spill_reads"));
-    let client = members.stage.cluster.connect(leader);
-    members.stage.cluster.send(client, b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    let metrics = members.stage.heard_in_full(client);
+    let metrics = ask(&mut members, leader, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n");
     assert!(
         metrics.contains(&format!("quorate_spill_cold_bytes {}", spill["cold_bytes"])),
         "{metrics}"
@@ -209,6 +215,10 @@ fn a_majority_without_max_spill_evicts_nothing_whichever_member_leads() {
             let is_refused = members.write(first, 150..160) == 0;
             nodes.into_iter().for_each(|node| restart_with(&mut members, limit, node, SPILL));
             members.run(5000);
+            eprintln!(
+                "DBG {limit:?} {is_named} {is_refused} {error} {problems} {}",
+                members.keys(first)
+            );
             is_named
                 && is_refused
                 && members.write(first, 150..160) == 10

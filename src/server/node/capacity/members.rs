@@ -204,6 +204,12 @@ impl MemberMemory {
         (peer.limits, peer.free) = (limits, peer.free.filter(|_| limits.process > 0));
     }
 
+    /// Notes that a peer runs a release without `max-spill`, whatever it has reported before.
+    pub(crate) fn on_earlier_release(&mut self, peer: NodeId) {
+        let limits = &mut self.peers.entry(peer).or_default().limits;
+        (limits.memory_max, limits.spill_max) = (0, 0);
+    }
+
     /// Forgets the former members. Of a member that is out of reach only the limit still counts.
     pub(crate) fn follow_peers(&mut self, members: impl Fn(NodeId) -> bool, in_reach: Votes) {
         self.peers.retain(|id, _| members(*id));

@@ -37,6 +37,10 @@ pub(super) fn judge(node: &mut Node) {
             || node.members.peers().any(is_earlier),
     };
     let members = &mut node.capacity.budget.members;
+    node.members
+        .peers()
+        .filter(|peer| is_earlier(*peer))
+        .for_each(|peer| members.on_earlier_release(peer));
     members.judge(own);
     node.capacity.watch.is_on |=
         members.has_changed || members.needs_snapshot || members.leads_until.is_some();
