@@ -70,6 +70,8 @@ mod shorter;
 #[path = "../support/skip.rs"]
 mod skip;
 mod slow;
+#[cfg(target_os = "linux")]
+mod spill;
 mod staging;
 mod stop;
 mod strong;

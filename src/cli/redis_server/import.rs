@@ -11,7 +11,10 @@ use client::ConnectOptions;
 use data::command::{eviction::Policy, parameters::Settings};
 use migration::{ImportMemory, Loaded, RedisFiles};
 use node::StrongDatabases;
-use os::{AccessOptions, DataOptions, Directory, Listeners, Reactor, config::Fsync, links_max};
+use os::{
+    AccessOptions, DataOptions, Directory, Listeners, Reactor, SpillSettings, config::Fsync,
+    links_max,
+};
 use tool::{
     Failure,
     output::{now_ms, size},
@@ -25,16 +28,26 @@ const STAGING: &str = ".import";
 /// The folder for the data that an import replaces, until it is complete.
 const REPLACED: &str = "replaced";
 
+/// The limits on memory and the eviction policy that the server will have.
+pub(super) struct Capacity {
+    pub(super) settings: Settings,
+    pub(super) spill: SpillSettings,
+}
+
+/// `folder` is where the node spills by default.
 pub(super) fn into_node(
     files: &RedisFiles,
     source: &Path,
-    settings: &Settings,
+    Capacity { settings, spill }: &Capacity,
+    folder: &Path,
     reactor: &mut Reactor,
 ) -> Result<(), Failure> {
     let limit = os::process_limit(settings.process_max).unwrap_or(u64::MAX);
     let policy = if settings.caches.has(Db::STRONG) { settings.policy } else { Policy::NONE };
-    let memory =
-        ImportMemory { limit, left_of: os::memory_left, policy, memory_max: settings.memory_max };
+    let memory_max = if settings.memory_max > 0 { settings.memory_max + spill.size_max } else { 0 };
+    let spill_folder =
+        (spill.size_max > 0).then(|| spill.directory.as_deref().unwrap_or(folder).to_owned());
+    let memory = ImportMemory { limit, left_of: os::memory_left, policy, memory_max, spill_folder };
     let load = |own| files.load(source, ConnectOptions::with_connector(Arc::new(Own(own))), memory);
     let Loaded { keys, evicted, commands, warnings } =
         reactor.load(load)?.map_err(|failure| failure.and("nothing was imported"))?;
@@ -54,7 +67,7 @@ pub(super) fn into_node(
 pub(super) fn into_directory(
     files: &RedisFiles,
     source: &Path,
-    settings: &Settings,
+    capacity: &Capacity,
     data: &Path,
 ) -> Result<(), Failure> {
     info!("importing {}", source.display());
@@ -62,8 +75,8 @@ pub(super) fn into_directory(
     let (running, complete) = (staging.join("running"), staging.join("complete"));
     let import = || {
         info_span!("import").in_scope(|| {
-            let mut reactor = private_node(&running, settings.process_max)?;
-            let loaded = into_node(files, source, settings, &mut reactor);
+            let mut reactor = private_node(&running, capacity)?;
+            let loaded = into_node(files, source, capacity, &running, &mut reactor);
             reactor.stopper().stop();
             reactor.run()?;
             loaded
@@ -116,7 +129,7 @@ fn move_data(from: &Path, to: &Path) -> io::Result<()> {
     os::sync_directory(from)
 }
 
-fn private_node(path: &Path, process_max: u64) -> Result<Reactor, Failure> {
+fn private_node(path: &Path, capacity: &Capacity) -> Result<Reactor, Failure> {
     let listeners = Listeners::bind_only(DEFAULT_PORT, &[])?;
     let data = DataOptions {
         path: path.to_owned(),
@@ -128,7 +141,8 @@ fn private_node(path: &Path, process_max: u64) -> Result<Reactor, Failure> {
         repair: false,
         disaster_start: false,
         strong_databases: StrongDatabases::All,
-        process_max,
+        process_max: capacity.settings.process_max,
+        spill: capacity.spill.clone(),
     };
     let (members, access) = (Members::single(DEFAULT_PORT), AccessOptions::default());
     Ok(Reactor::new(listeners, members, links_max(1), Timing::DEFAULT, access, &data, &mut |_| {})?)

@@ -1,9 +1,9 @@
 //! What `redis-server` does while its node starts: the pid file, the import, the dumps and the "ready" line.
 
-use std::process;
+use std::{path::Path, process};
 
 use base::record::Version;
-use data::command::{eviction::Policy, parameters::Settings};
+use data::command::eviction::Policy;
 use node::Dumped;
 use os::{Configuration, Reactor};
 use tool::{Failure, output::print};
@@ -14,7 +14,7 @@ use super::{
     choice::Choice,
     configuration::RedisConf,
     dump_files::{DumpFiles, placeholder_hash},
-    import,
+    import::{self, Capacity},
     input::Input,
     neighbours,
     process::{PidFile, READY},
@@ -34,8 +34,7 @@ pub(super) struct Launch {
     pid_file: Option<PidFile>,
     input: Input,
     plan: Translation,
-    /// The limits on memory and the eviction policy, for an import.
-    settings: Settings,
+    capacity: Capacity,
     /// Whether an empty node gets its data from a cluster or an archive.
     is_filled_otherwise: bool,
     /// The kind of file that this start has imported.
@@ -62,7 +61,7 @@ impl Launch {
             settings.policy = Policy::NONE;
         }
         Self {
-            settings,
+            capacity: Capacity { settings, spill: loaded.flags.spill.settings() },
             storage,
             pid_file: None,
             input,
@@ -99,7 +98,7 @@ impl Launch {
                  have newer data. Move it away, or start this node alone and let the others join it"
             )));
         }
-        import::into_directory(files, &source.path, &self.settings, data)?;
+        import::into_directory(files, &source.path, &self.capacity, data)?;
         self.imported = Some(source.kind);
         record.contents.keeps_users_with = None;
         record.store().map_err(|error| Failure::disk("write to", data.display(), &error))
@@ -109,7 +108,7 @@ impl Launch {
         let files = self.plan.files.clone();
         let Some(mut record) = self.storage.as_mut().and_then(|it| it.record.take()) else {
             if let Some(source) = files.find_snapshot() {
-                import::into_node(&files, &source, &self.settings, reactor)?;
+                import::into_node(&files, &source, &self.capacity, &files.dir, reactor)?;
             }
             let dumped = Dumped { snapshot: reactor.version(), append_only: None };
             let files = DumpFiles::new(files, None, &process::id().to_string());
@@ -155,6 +154,10 @@ impl Launch {
 }
 
 impl Launcher for Launch {
+    fn spill_folder(&self) -> Option<&Path> {
+        Some(&self.plan.files.dir)
+    }
+
     /// No earlier: while the port is taken, Redis may still be writing its files.
     fn on_listening(&mut self) -> Result<(), Failure> {
         self.pid_file = self.plan.pid_file.as_deref().and_then(PidFile::write);

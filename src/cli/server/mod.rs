@@ -47,6 +47,11 @@ pub(super) trait Launcher {
     }
 
     fn on_ready(&mut self) {}
+
+    /// Returns where a node without a data directory spills by default.
+    fn spill_folder(&self) -> Option<&Path> {
+        None
+    }
 }
 
 impl Launcher for () {}
@@ -114,6 +119,10 @@ fn serve(
         (config.into_members(port), node.data(port), network.advertise.is_some());
     options.keeps_nothing = network.redis.refusals.persistence;
     options.process_max = loaded.parameters().process_max;
+    options.spill = loaded.flags.spill.settings();
+    if options.keeps_nothing && options.spill.directory.is_none() {
+        options.spill.directory = launcher.spill_folder().map(Path::to_owned);
+    }
     let membership = MembershipOptions {
         from_flags,
         join: &node.join,

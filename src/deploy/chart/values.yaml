@@ -72,6 +72,7 @@ tls:
   authClients: false
 
 # Settings of the nodes, such as `notify-keyspace-events: Ex`. See docs/reference/settings.md.
+# With `max-spill: 8gb`, a pod holds that much more data on its volume, which must be larger by 5.5 times that.
 config: {}
 
 # Any pod can be the leader, so these apply to all pods.

@@ -8,10 +8,13 @@
 //! | hash | 4 strings, 9 zipmap, 13 ziplist, 16 listpack, 22 to 25 with an expiry for each field |
 //! | stream | 15, 19, 21, 26 and 27, each with more fields |
 
-use std::io::{self, BufRead};
+use std::{
+    io::{self, BufRead},
+    mem::take,
+};
 
 use super::{
-    decoder::{Decoder, Unfit},
+    decoder::{Decoder, PartSink, Unfit},
     input::Input,
     layout::{SkippedPart, skip},
     module::{ModuleField, ModuleValue},
@@ -27,18 +30,20 @@ const LOADED_EXPIRY_MS_MAX: u64 = (1 << 48) - 1;
 pub type Decoded = Result<Value, Unfit>;
 
 /// Reads a value that may take at most `size_max` bytes in memory. Returns `None` if the type code is unknown.
-pub(super) fn value<R: BufRead>(
-    input: &mut Input<R>,
+pub(super) fn value<'i, R: BufRead>(
+    input: &'i mut Input<R>,
     (code, valkey): (u8, bool),
     size_max: u64,
+    sink: Option<&'i mut dyn PartSink>,
 ) -> io::Result<Option<Decoded>> {
     let from = &mut Decoder::new(input, size_max);
+    from.sink = sink;
     let value = match code {
         0 => Value::String(from.string()?.to_vec()),
-        1 => Value::List(plain(from, 1)?),
-        2 => Value::Set(plain(from, 1)?),
+        1 => plain(from, 1, Value::List)?,
+        2 => plain(from, 1, Value::Set)?,
         3 | 5 => plain_sorted_set(from, code == 5)?,
-        4 => Value::Hash(plain(from, 2)?, Expiries::default()),
+        4 => plain(from, 2, |all| Value::Hash(all, Expiries::default()))?,
         7 => match ModuleValue::with_id(from.input.number()?) {
             Some(empty) => module_value(from, empty)?,
             None => return skipped(from, "module", &[SkippedPart::Module]),
@@ -62,7 +67,8 @@ pub(super) fn value<R: BufRead>(
         28 => return skipped(from, "array", &[SkippedPart::Array]),
         _ => return Ok(None),
     };
-    let is_empty = value.count() == 0 && !matches!(value, Value::Stream(_));
+    let is_empty =
+        value.count() == 0 && from.passed_count == 0 && !matches!(value, Value::Stream(_));
     Ok(Some(from.unsupported.or_else(|| is_empty.then_some(Unfit::Empty)).map_or(Ok(value), Err)))
 }
 
@@ -95,10 +101,17 @@ fn skipped<R: BufRead>(
 }
 
 /// Reads a count and that many elements, each of which has `width` strings.
-fn plain<R: BufRead>(from: &mut Decoder<'_, R>, width: usize) -> io::Result<Strings> {
+fn plain<R: BufRead>(
+    from: &mut Decoder<'_, R>,
+    width: usize,
+    value: fn(Strings) -> Value,
+) -> io::Result<Value> {
     let mut all = Strings::default();
-    from.each(|from| (0..width).try_for_each(|_| from.add_string(&mut all)))?;
-    Ok(all)
+    from.each(|from| {
+        from.maybe_pass(|| value(take(&mut all)))?;
+        (0..width).try_for_each(|_| from.add_string(&mut all))
+    })?;
+    Ok(value(all))
 }
 
 fn packed<R: BufRead>(
@@ -125,6 +138,7 @@ fn quicklist<R: BufRead>(from: &mut Decoder<'_, R>, packing: Packing) -> io::Res
     const PACKED: u64 = 2;
     let mut all = Strings::default();
     from.each(|from| {
+        from.maybe_pass(|| Value::List(take(&mut all)))?;
         match if packing == Packing::Ziplist { PACKED } else { from.input.number()? } {
             SINGLE => from.add_string(&mut all),
             PACKED => add_packed(from, (packing, 1), &mut all),
@@ -137,6 +151,7 @@ fn quicklist<R: BufRead>(from: &mut Decoder<'_, R>, packing: Packing) -> io::Res
 fn plain_sorted_set<R: BufRead>(from: &mut Decoder<'_, R>, is_binary: bool) -> io::Result<Value> {
     let (mut members, mut scores) = (Strings::default(), Vec::new());
     from.each(|from| {
+        from.maybe_pass(|| Value::SortedSet(take(&mut members), take(&mut scores)))?;
         from.add_string(&mut members)?;
         let score = if is_binary {
             Some(f64::from_le_bytes(from.input.array()?))

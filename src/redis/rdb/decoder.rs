@@ -8,7 +8,7 @@ use std::io::{self, BufRead};
 use super::{
     input::Input,
     packed::{Item, Items, Packing},
-    value::{STRING_COST, Strings},
+    value::{STRING_COST, Strings, Value},
 };
 use base::record::{KEY_SIZE_MAX, STRONG_VALUE_SIZE_MAX};
 
@@ -31,7 +31,23 @@ pub enum Unfit {
     Type(&'static str),
 }
 
+/// Takes the first elements of a large collection while it is read, so that it need not fit in memory. The value of its
+/// key then has only the remaining ones. Each part of a stream has only entries.
+pub trait PartSink {
+    /// Returns the bytes of elements that make a part.
+    fn part_size(&self) -> u64;
+
+    /// Takes the next part. Returns whether it has left memory.
+    fn take(&mut self, part: Value) -> bool;
+}
+
 pub(super) struct Decoder<'i, R> {
+    pub(super) sink: Option<&'i mut dyn PartSink>,
+    /// Number of elements that `sink` has taken.
+    pub(super) passed_count: u64,
+    /// How much of `size` those were, and how much of it has left memory.
+    passed_size: u64,
+    released_size: u64,
     pub(super) input: &'i mut Input<R>,
     start: u64,
     size_max: u64,
@@ -46,6 +62,10 @@ pub(super) struct Decoder<'i, R> {
 impl<'i, R: BufRead> Decoder<'i, R> {
     pub(super) const fn new(input: &'i mut Input<R>, size_max: u64) -> Self {
         Self {
+            sink: None,
+            passed_count: 0,
+            passed_size: 0,
+            released_size: 0,
             start: input.offset,
             input,
             size_max,
@@ -72,12 +92,38 @@ impl<'i, R: BufRead> Decoder<'i, R> {
     pub(super) fn grow(&mut self, size: usize) -> bool {
         let by_expansion = (self.input.offset - self.start).saturating_mul(EXPANSION_MAX);
         self.size = self.size.saturating_add(size as u64);
-        self.require(self.size <= self.size_max.min(by_expansion.max(SMALL_SIZE)))
+        let fits = self.size - self.released_size <= self.size_max;
+        self.require(fits && self.size <= by_expansion.max(SMALL_SIZE))
+    }
+
+    /// Gives the sink the elements that were read since the last part, if there are enough. `part` removes them from
+    /// the value.
+    pub(super) fn maybe_pass(&mut self, part: impl FnOnce() -> Value) -> io::Result<()> {
+        let size = self.size - self.passed_size;
+        let is_due = |sink: &&mut &mut dyn PartSink| size >= sink.part_size().max(1);
+        let Some(sink) = self.sink.as_mut().filter(is_due).filter(|_| self.unsupported.is_none())
+        else {
+            return Ok(());
+        };
+        let part = part();
+        if part.has_duplicates() {
+            return Err(self.input.invalid("damaged: a value has a member twice"));
+        }
+        self.passed_count += part.count() as u64;
+        self.passed_size = self.size;
+        if sink.take(part) {
+            self.released_size += size;
+            self.unpacked = 0;
+        }
+        Ok(())
     }
 
     /// Reads a string. The result is empty once the value has been found unfit to keep.
     pub(super) fn string(&mut self) -> io::Result<&[u8]> {
-        let room = self.size_max.saturating_sub(self.size).min(STRONG_VALUE_SIZE_MAX as u64);
+        let room = self
+            .size_max
+            .saturating_sub(self.size - self.released_size)
+            .min(STRONG_VALUE_SIZE_MAX as u64);
         let limit = if self.unsupported.is_some() { 0 } else { room as usize };
         let is_whole = self.input.string(limit, &mut self.string)?;
         let is_kept = self.require(is_whole) && self.grow(self.string.len() + STRING_COST);

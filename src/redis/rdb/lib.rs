@@ -39,7 +39,7 @@ mod streams;
 mod value;
 
 pub use decode::Decoded;
-pub use decoder::Unfit;
+pub use decoder::{PartSink, Unfit};
 pub use indexes::SearchIndexes;
 pub use libraries::{LIBRARIES_TOO_LARGE, dump_libraries, load_libraries};
 pub use module::{ModuleField, ModuleValue};
@@ -155,6 +155,15 @@ impl<R: BufRead> Reader<R> {
 
     /// Returns the next key, or `None` once the file has ended correctly. No key should be trusted until then.
     pub fn next_key(&mut self) -> io::Result<Option<Key<'_>>> {
+        self.next_key_in_parts(None)
+    }
+
+    /// Like [`Self::next_key`], but `sink` gets the first elements of a large collection. A member that occurs in two
+    /// parts is not noticed.
+    pub fn next_key_in_parts(
+        &mut self,
+        sink: Option<&mut dyn PartSink>,
+    ) -> io::Result<Option<Key<'_>>> {
         let mut expiry = None;
         loop {
             let input = &mut self.input;
@@ -177,16 +186,22 @@ impl<R: BufRead> Reader<R> {
                     skip(input, SLOT_IMPORT_JOB)?;
                     self.is_importing_slots = true;
                 }
-                code => return self.key(code, expiry.map(|ms| ms.max(0) as u64)).map(Some),
+                code => return self.key(code, expiry.map(|ms| ms.max(0) as u64), sink).map(Some),
             }
         }
     }
 
-    fn key(&mut self, code: u8, expires_at_ms: Option<u64>) -> io::Result<Key<'_>> {
+    fn key(
+        &mut self,
+        code: u8,
+        expires_at_ms: Option<u64>,
+        sink: Option<&mut dyn PartSink>,
+    ) -> io::Result<Key<'_>> {
         let is_known = decode::is_known(code, self.valkey);
         let fits = is_known && self.input.string(KEY_SIZE_MAX, &mut self.name)?;
+        let sink = sink.map(|sink| -> &mut dyn PartSink { sink });
         let Some(content) =
-            decode::value(&mut self.input, (code, self.valkey), self.value_size_max)?
+            decode::value(&mut self.input, (code, self.valkey), self.value_size_max, sink)?
         else {
             let why = self.why_newer().unwrap_or_else(|| {
                 "is damaged, or from a server with types that quorate does not know".to_owned()
@@ -267,10 +282,10 @@ impl<'a> Transfer<'a> {
         self.0.value_size_max = size;
     }
 
-    /// See [`Reader::next_key`].
+    /// See [`Reader::next_key_in_parts`].
     #[inline(never)]
-    pub fn next_key(&mut self) -> io::Result<Option<Key<'_>>> {
-        self.0.next_key()
+    pub fn next_key(&mut self, sink: Option<&mut dyn PartSink>) -> io::Result<Option<Key<'_>>> {
+        self.0.next_key_in_parts(sink)
     }
 
     /// Returns the reader, which knows what the snapshot contains besides keys.

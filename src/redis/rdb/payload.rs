@@ -61,7 +61,7 @@ pub fn load(payload: &[u8], size_max: u64) -> Result<Decoded, BadPayload> {
         code => Ok(code),
     });
     let code = code.map_err(|_| BadPayload::Malformed)?;
-    match decode::value(&mut input, (code, valkey), size_max) {
+    match decode::value(&mut input, (code, valkey), size_max, None) {
         Ok(None) => Err(BadPayload::UnknownType(code)),
         Ok(Some(decoded)) if input.bytes.is_empty() => Ok(decoded),
         Ok(Some(_)) | Err(_) => Err(BadPayload::Malformed),

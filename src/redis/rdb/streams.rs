@@ -14,14 +14,17 @@
 //! That deduplication state is discarded. Entries released by XNACK have no consumer, so they are assigned to one with
 //! an empty name.
 
-use std::io::{self, BufRead};
+use std::{
+    io::{self, BufRead},
+    mem,
+};
 
 use super::{
     decoder::Decoder,
     input::Input,
     layout::{SkippedPart, skip},
     packed::{Item, Items, Packing},
-    value::{Consumer, Group, Id, PART_COST, Pending, Stream},
+    value::{Consumer, Group, Id, PART_COST, Pending, Stream, Value},
 };
 
 const DELETED: i64 = 1;
@@ -34,8 +37,14 @@ const PRODUCERS: SkippedPart = SkippedPart::Each(&[
 ]);
 
 pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Stream> {
-    let mut stream = Stream::default();
+    // While the entries are read, `stream.last` is the ID of the newest one.
+    let (mut stream, mut first) = (Stream::default(), None);
     from.each(|from| {
+        from.maybe_pass(|| {
+            let rest = Stream { last: stream.last, ..Stream::default() };
+            let added = stream.entries.len() as u64;
+            Value::Stream(Box::new(Stream { added, ..mem::replace(&mut stream, rest) }))
+        })?;
         let mut base = Vec::new();
         let is_whole = from.input.string(16, &mut base)?;
         let base = base
@@ -44,16 +53,17 @@ pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Resul
             .filter(|_| is_whole)
             .map(raw_id)
             .ok_or_else(|| from.malformed())?;
-        from.packed(Packing::Listpack, |from, items| node(from, (base, items), &mut stream))
+        from.packed(Packing::Listpack, |from, items| node(from, (base, items), &mut stream))?;
+        first = first.or_else(|| Some(stream.entries.first()?.0));
+        Ok(())
     })?;
-    let len = from.input.number()?;
+    let (len, newest) = (from.input.number()?, stream.last);
     (stream.last, stream.added) = (id(from.input)?, len);
     if code >= 19 {
         id(from.input)?;
         (stream.deleted_max, stream.added) = (id(from.input)?, from.input.number()?.max(len));
     }
-    let newest = stream.entries.last().map_or((0, 0), |(id, _)| *id);
-    if len != stream.entries.len() as u64 && from.unsupported.is_none() {
+    if len != from.passed_count + stream.entries.len() as u64 && from.unsupported.is_none() {
         return Err(from
             .input
             .invalid("damaged: a stream's length is not the number of its entries"));
@@ -65,7 +75,7 @@ pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Resul
     from.each(|from| {
         let mut group = group(from, code)?;
         if code < 19 {
-            group.read = entries_up_to(group.last, &stream);
+            group.read = entries_up_to(group.last, first, &stream);
         }
         stream.groups.extend(from.grow(PART_COST).then_some(group));
         Ok(())
@@ -78,11 +88,11 @@ pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Resul
 
 /// Estimates `entries-read` for a group whose last ID is `id`, in an old format that does not store it. Only the
 /// present entries count as added. As in Redis, the result is known only at the two ends of the stream.
-fn entries_up_to(id: Id, stream: &Stream) -> Option<u64> {
-    match stream.entries.first() {
+fn entries_up_to(id: Id, first: Option<Id>, stream: &Stream) -> Option<u64> {
+    match first {
         None => Some(0),
         Some(_) if id == stream.last => Some(stream.added),
-        Some((first, _)) => (id <= *first).then_some((id == *first).into()),
+        Some(first) => (id <= first).then_some((id == first).into()),
     }
 }
 
@@ -113,7 +123,8 @@ fn node<R: BufRead>(
         }
         items.integer()?;
         if flags & DELETED == 0 && from.grow(PART_COST) {
-            (count > 0 && id > stream.entries.last().map_or((0, 0), |(id, _)| *id)).then_some(())?;
+            (count > 0 && id > stream.last).then_some(())?;
+            stream.last = id;
             stream.entries.push((id, start..stream.fields.len()));
         }
     }

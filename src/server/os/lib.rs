@@ -6,8 +6,8 @@
 //! One thread runs one [`Reactor`]. It hands the node its inputs, carries out the node's output
 //! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and report back to it, a third tells
 //! other nodes that it is alive during a long turn (`keepalive`), a fourth returns free memory to the system
-//! (`memory`), and a fifth reads changed passwords and certificates (`watcher`). There is no async runtime, no thread
-//! pool, and no lock around the node's data.
+//! (`memory`), and a fifth reads changed passwords and certificates (`watcher`). With `max-spill`, a sixth syncs the
+//! scratch file. There is no async runtime, no thread pool, and no lock around the node's data.
 
 pub mod config;
 pub mod text_file;
@@ -32,6 +32,7 @@ pub use disk::{
     dump_thread::DumpFiles,
     free_space::has_spare_room,
     open_directory::{AtPath, OpenDirectory},
+    scratch::{SpillSettings, temporary_spill_file},
 };
 pub use feeder::Feed;
 pub use folders::{

@@ -722,7 +722,7 @@ fn open_data(
 ) -> Result<(Option<DiskThreads>, Recovered), NodeError> {
     let (now, loading, access) = (clock.now(), clients.loading, clients.access);
     if options.keeps_nothing {
-        return Ok((None, recovery::start_empty(options, now, node)));
+        return Ok((None, recovery::start_empty(options, now, node)?));
     }
     let recover = || {
         let mut on_progress = loading.track_progress(report);
@@ -803,6 +803,7 @@ mod tests {
             disaster_start: false,
             strong_databases: node::StrongDatabases::Default,
             process_max: 0,
+            spill: crate::SpillSettings::default(),
         };
         let members = Members::single(port);
         let (timing, access) = (Timing::DEFAULT, AccessOptions::default());

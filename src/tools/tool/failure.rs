@@ -68,6 +68,7 @@ impl Failure {
                 | NodeError::Memory { .. }
                 | NodeError::Tls(_)
                 | NodeError::Restore(_)
+                | NodeError::Spill(_)
                 | NodeError::Incompatible { .. },
             ) => 2.into(),
             Self::Node(NodeError::System(_)) | Self::Remote(_) => 1.into(),

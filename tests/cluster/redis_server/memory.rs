@@ -90,6 +90,31 @@ fn data_that_exceed_the_limit_are_refused_and_no_file_changes() {
 }
 
 #[test]
+fn with_max_spill_keys_and_a_list_that_exceed_the_limit_start_from_the_log_and_from_a_dump() {
+    let (place, flags) = (Place::new(), format!("{LIMITED} --max-spill 512mb"));
+    let mut server = place.start(&flags);
+    assert_eq!(place.fill("k", TOO_MANY, ""), TOO_MANY);
+    let element = |number: usize| format!("{number}{}", "e".repeat(SIZE));
+    let pushes =
+        Vec::from_iter((0..TOO_MANY).map(|number| format!("RPUSH list {}\n", element(number))));
+    Client::connect(place.port).pipeline(&pushes);
+    let check = |server: &Process| {
+        assert_eq!(place.ask("DBSIZE; LLEN list; GETRANGE k0 -2 -1"), "8001; 8000; vv");
+        assert!(place.ask("LINDEX list 4000") == element(4000));
+        assert_was_within_limit(server);
+    };
+    check(&server);
+    server.kill();
+    let server = place.start(&flags);
+    check(&server);
+    place.keep_only_dump(server);
+    let server = place.start(&format!("{flags} --save"));
+    check(&server);
+    drop(server);
+    check(&place.start(&flags));
+}
+
+#[test]
 fn an_import_evicts_only_whole_keys_that_the_policy_allows_and_counts_them() {
     let place = Place::new();
     let server = place.start("");

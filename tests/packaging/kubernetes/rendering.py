@@ -107,7 +107,7 @@ def check_wrong_values() -> None:
 def memory_variables(values: str) -> dict[str, Any]:
     assert "max-process-memory =" not in template(values).stdout, "older nodes refuse unknown keys in their file"
     (container,) = render(values)["StatefulSet"]["spec"]["template"]["spec"]["containers"]
-    found = (one for one in container["env"] if re.search("MEMORY|BUFFER|BULK|REPLY", one["name"]))
+    found = (one for one in container["env"] if re.search("MEMORY|SPILL|BUFFER|BULK|REPLY", one["name"]))
     return {one["name"].removeprefix("QUORATE_"): one.get("value") or one["valueFrom"] for one in found}
 
 
@@ -119,6 +119,7 @@ def check_settings() -> None:
         "config.max-memory=1073741824": {"MAX_MEMORY": "1073741824"},
         "config.max-memory=0": {"MAX_MEMORY": "0"},
         "config.max-memory-clients=1gb": {"MAX_MEMORY_CLIENTS": "1gb"},
+        "config.max-spill=100mb": {"MAX_SPILL": "100mb"},
         "config.proto-max-bulk-len=8mb": {"PROTO_MAX_BULK_LEN": "8mb"},
         "config.max-process-memory=1gb": {"MAX_PROCESS_MEMORY": "1gb"},
         no_limit: {"MAX_PROCESS_MEMORY": {"resourceFieldRef": {"resource": "requests.memory"}}},
@@ -150,6 +151,8 @@ def check_sizes() -> None:
         "master.resources.limits=null,master.resources.requests.memory=64Gi": "^Error.*needs 197Gi",
         "master.resources.limits.memory=4Gi": "^WARNING.*needs 14Gi",
         "master.persistence.size=1Gi,config.max-memory=146mb": "^$",
+        "config.max-spill=8gb": "^Error.*needs 51Gi for the 9936 MiB.*Lower config.max-spill",
+        "config.max-spill=8gb,master.persistence.size=51Gi": "^$",
         "image.tag=0.2.0": "^WARNING: before version 0.3.0",
         "image.tag=0.2.0,config.max-memory=512mb": "^$",
     }.items():

@@ -64,6 +64,7 @@ impl NodeSettings {
             disaster_start: false,
             strong_databases: node::StrongDatabases::Auto,
             process_max: 0,
+            spill: os::SpillSettings::default(),
         };
         let access = AccessOptions {
             sentinel: Some(SentinelOptions::new(self.sentinel_port, DEFAULT_NAME)),

@@ -9,6 +9,7 @@ mod network;
 pub(super) mod node;
 pub(super) mod parameters;
 pub(crate) mod sentinel;
+mod spill;
 pub(super) mod standby;
 mod tls;
 mod unix_socket;
@@ -25,6 +26,7 @@ use network::NetworkFlags;
 pub(crate) use network::RedisAccess;
 use node::NodeFlags;
 use sentinel::SentinelFlags;
+use spill::SpillFlags;
 use standby::StandbyFlags;
 use unix_socket::UnixSocketFlags;
 
@@ -42,6 +44,8 @@ pub(crate) struct Flags {
     cluster: ClusterFlags,
     #[command(flatten)]
     unix_socket: UnixSocketFlags,
+    #[command(flatten)]
+    pub(crate) spill: SpillFlags,
     #[command(flatten)]
     pub(crate) logs: LogFlags,
 }

@@ -10,7 +10,7 @@ use base::{
 };
 use clap::{ArgAction, Args, ValueEnum};
 use data::messages::Events;
-use os::{DataOptions, config::Fsync};
+use os::{DataOptions, SpillSettings, config::Fsync};
 
 use crate::cli::config_file::switch_value;
 
@@ -199,6 +199,7 @@ impl NodeFlags {
             repair,
             disaster_start,
             process_max: 0,
+            spill: SpillSettings::default(),
             strong_databases: match self.strong_databases {
                 StrongDatabases::Default => node::StrongDatabases::Default,
                 StrongDatabases::All => node::StrongDatabases::All,

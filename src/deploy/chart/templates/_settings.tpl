@@ -17,7 +17,7 @@ during an update keeps the ones that fit it. The rest of `config` is in the conf
 {{/* The settings in `config` that must fit the pod's memory. Nodes derive those that are not given. */}}
 {{- define "quorate.memorySettings" -}}
 {{- $buffers := list "max-memory-clients" "proto-max-bulk-len" "client-query-buffer-limit" "max-reply-size" }}
-{{- range $name := concat (list "max-process-memory" "max-memory") $buffers }}
+{{- range $name := concat (list "max-process-memory" "max-memory" "max-spill") $buffers }}
 {{- if hasKey $.Values.config $name }}
 {{ $name }}: {{ get $.Values.config $name | toJson }}
 {{- end }}

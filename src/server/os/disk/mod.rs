@@ -34,7 +34,9 @@ mod page_cache;
 mod removal;
 pub(crate) mod reports;
 mod retention;
+pub(crate) mod scratch;
 mod scrubbing;
+mod slow_medium;
 mod unmerged;
 mod upload;
 

@@ -9,3 +9,4 @@ pub(crate) mod open_files;
 pub(crate) mod resident;
 pub(crate) mod service;
 pub(crate) mod stop;
+pub(crate) mod transfers;

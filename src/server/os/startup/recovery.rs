@@ -16,6 +16,7 @@ use crate::{
     disk::{
         directory::{Directory, REPLACED},
         log_end::LogEnd,
+        scratch::SpillSettings,
     },
     tls::TlsError,
 };
@@ -57,6 +58,7 @@ pub struct DataOptions {
     pub strong_databases: node::StrongDatabases,
     /// The setting `max-process-memory` in bytes, or 0.
     pub process_max: u64,
+    pub spill: SpillSettings,
 }
 
 /// Returns the bytes of memory that the process may use, if that is known. `setting` is `max-process-memory`.
@@ -110,6 +112,8 @@ pub enum NodeError {
     Memory { path: PathBuf, overflow: Overflow, progress: Progress },
     /// The empty data directory can't be restored from the archive.
     Restore(String),
+    /// The scratch file can't be created, for this reason.
+    Spill(String),
     /// Another system call failed.
     System(io::Error),
     /// The TLS files can't be used.
@@ -132,12 +136,14 @@ impl fmt::Display for NodeError {
             Self::Memory { path, overflow, progress } => write!(
                 f,
                 "data directory {}: the data don't fit in memory: after {} of {} MiB of files, {overflow}. No key \
-                 was dropped; raise max-process-memory, or the limit of the container, and start again",
+                 was dropped; raise max-process-memory, or the limit of the container, or set max-spill, and start \
+                 again",
                 path.display(),
                 progress.bytes >> 20,
                 progress.bytes_total >> 20,
             ),
             Self::Restore(why) => write!(f, "can't restore the empty data directory: {why}"),
+            Self::Spill(why) => f.write_str(why),
             Self::System(error) => write!(f, "a system call failed: {error}"),
             Self::Tls(error) => error.fmt(f),
             Self::Incompatible { path, why } => {
@@ -168,11 +174,18 @@ impl From<DiskError> for NodeError {
 }
 
 /// Begins the only incarnation of a node that keeps nothing.
-pub(crate) fn start_empty(options: &DataOptions, now: Now, node: &mut Node) -> Recovered {
+pub(crate) fn start_empty(
+    options: &DataOptions,
+    now: Now,
+    node: &mut Node,
+) -> Result<Recovered, NodeError> {
+    if let Some(spill) = options.spill.open(&options.path).map_err(NodeError::Spill)? {
+        node.set_spill(spill);
+    }
     let incarnation = now.wall_ms.max(1);
     node.set_strong_databases(options.strong_databases);
     node.recovered(now, Found { incarnation, directory_id: incarnation, ..Found::default() });
-    Recovered { report: Report { fresh: true, ..Report::default() }, took: Duration::ZERO }
+    Ok(Recovered { report: Report { fresh: true, ..Report::default() }, took: Duration::ZERO })
 }
 
 /// Opens the directory and recovers `node` from it. Calls `on_progress` with the progress.
@@ -200,6 +213,7 @@ pub(crate) fn open(
     if !may_lack_log && log::lacks_log(&mut directory) {
         return Err(NodeError::Incompatible { path: options.path.clone(), why: NO_LOG });
     }
+    let spill = options.spill.open(&options.path).map_err(NodeError::Spill)?;
     let home = Home::of(members, SLOTS);
     let started = Instant::now();
     let mut progress = |progress| on_progress(Recovering { progress, took: started.elapsed() });
@@ -207,6 +221,7 @@ pub(crate) fn open(
     let run_info =
         RunInfo { everysec, boot: boot_id(), disaster, seen: LogEnd::read(directory.path()) };
     let mut replay = |node: &mut Node, mode: &Mode| {
+        spill.iter().for_each(|spill| node.set_spill(spill.clone()));
         replay_files(&mut directory, (&home, &run_info), now, mode, options, node, &mut progress)
     };
     let mut opened = replay(node, &Mode::Normal);

@@ -6,9 +6,10 @@
 //!
 //! Copying a large value (`Change::Copy`) needs the state of another key, so that change goes to every file too.
 //! The changes of all keys linked by such copies are then gathered from the files and replayed separately. In that
-//! replay a [group](super::key_groups) of keys is partitioned like one key. A single key or group can't be split, and
-//! is held in memory whatever its size. But that applies only to the sources of the copies. A *sink*, a key that only
-//! receives them, is passed on to a replay without groups, so a temporary key may be renamed to any number of others.
+//! replay a [group](super::key_groups) of keys is partitioned like one key. A single key or group can't be split, so
+//! its tables get a scratch file, as those of a node do. But that applies only to the sources of the copies. A *sink*,
+//! a key that only receives them, is passed on to a replay without groups, so a temporary key may be renamed to any
+//! number of others.
 
 use std::{
     collections::VecDeque,
@@ -37,7 +38,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{accounts::Accounts, key_groups::KeyGroups};
 
-/// Maximum bytes of records in memory, unless they all belong to one key or group.
+/// Maximum bytes of records in memory, besides the parts of one key or group that can't be cold.
 pub(crate) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
 /// Number of temporary files that one spill creates. Each level of spilling handles this many times more data.
 const PARTS: usize = 64;
@@ -103,6 +104,8 @@ pub(crate) struct Replayer<'a> {
     /// The group of the first change. `is_mixed` is set once a change of another group has been seen.
     first_group: Option<u64>,
     is_mixed: bool,
+    /// Whether one key or group has exceeded the limit.
+    has_outgrown: bool,
     /// Number of changes that did not fit their collection before the spill.
     mismatches: u64,
     /// The version after which changes may lack the earlier changes of their key.
@@ -129,6 +132,7 @@ impl<'a> Replayer<'a> {
             sinks: None,
             first_group: None,
             is_mixed: false,
+            has_outgrown: false,
             mismatches: 0,
             first_gap: None,
         }
@@ -219,7 +223,11 @@ impl<'a> Replayer<'a> {
                 self.is_mixed = *self.first_group.get_or_insert(group) != group;
             }
             let is_full = self.is_mixed && self.tables.keys.totals().stored_bytes > self.memory_max;
-            return if is_full { self.spill() } else { Ok(()) };
+            if is_full {
+                return self.spill();
+            }
+            self.balance();
+            return Ok(());
         }
         let mut encoded = Vec::new();
         change.encode(&mut encoded);
@@ -235,6 +243,20 @@ impl<'a> Replayer<'a> {
         match key {
             Some((_, key)) => self.part_of(key).push(Entry::Strong(&encoded)),
             None => self.parts.iter_mut().try_for_each(|part| part.push(Entry::Strong(&encoded))),
+        }
+    }
+
+    /// Keeps a single key or group within the limit. It stays in memory as far as the folder can't take it.
+    fn balance(&mut self) {
+        if !self.has_outgrown && self.tables.keys.totals().stored_bytes > self.memory_max {
+            self.has_outgrown = true;
+            if let Ok(file) = os::temporary_spill_file(self.folder) {
+                self.tables.spill_to(file);
+                self.tables.set_hot_max(self.memory_max);
+            }
+        }
+        if self.has_outgrown {
+            self.tables.balance();
         }
     }
 

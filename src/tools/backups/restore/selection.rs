@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use base::record::{Db, Record};
-use client::loader::{Content, Destination};
+use client::loader::{Content, Destination, Parted};
 use data::{command::glob, rdb::Value, search::Definition, store::strong::Change};
 use log::Entry;
 use node::backup::{BackupReader, Piece};
@@ -220,7 +220,9 @@ impl Selection {
             } else if Some(record.version) <= backup.contents.flushed[record.db.index()] {
                 State::Flushed
             } else if let Some(value) = record.visible(wall_ms).filter(|_| has_fields) {
-                let content = collection.map_or(Content::String(value), Content::Collection);
+                let content = collection
+                    .map(Parted::whole)
+                    .map_or(Content::String(value), Content::Collection);
                 State::Live(content, record.expires_at_ms)
             } else {
                 State::Expired

@@ -3,7 +3,11 @@
 //! A stream begins as a RESTORE of its groups without entries. That preserves what no other command can set: the times
 //! of consumers, and pending entries that were deleted from the stream.
 
+use std::collections::BTreeSet;
+
 use data::rdb::{self, Group, Id, Pending, Stream, Strings, Value};
+
+use super::parts::{Parted, Unreadable};
 
 /// Maximum bytes of elements in one request. A larger element is sent alone.
 pub const SIZE: usize = 256 * 1024;
@@ -17,7 +21,18 @@ pub type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
 
 /// Calls `send` with each request that is needed to build `value` in `key`. The key must not exist. The fields
 /// of a hash get their expiry times afterwards, from [`expire_fields`].
-pub fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
+pub fn fill<E: From<Unreadable>>(
+    key: &[u8],
+    value: Parted<'_>,
+    send: &mut Send<'_, E>,
+) -> Result<(), E> {
+    match value.last {
+        Value::Stream(stream) => fill_stream(key, stream, value, send),
+        _ => value.each(|part| add_elements(key, part, send)),
+    }
+}
+
+fn add_elements<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
     match value {
         Value::Hash(all, _) => {
             add([b"HSET", key], all.pairs(0..all.len()).map(<[_; 2]>::from), send)
@@ -37,7 +52,12 @@ pub fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), 
                 )
             })
         }
-        Value::Stream(stream) => fill_stream(key, stream, send),
+        Value::Stream(stream) => stream.entries.iter().try_for_each(|(id, fields)| {
+            let id = text(*id);
+            send(&Vec::from_iter(
+                [b"XADD", key, &id].into_iter().chain(stream.fields.range(fields.clone())),
+            ))
+        }),
         Value::String(value) => send(&[b"SET", key, value]),
     }
 }
@@ -91,27 +111,36 @@ fn add<'a, E, const N: usize>(
     if args.len() > head.len() { send(&args) } else { Ok(()) }
 }
 
-fn fill_stream<E>(key: &[u8], stream: &Stream, send: &mut Send<'_, E>) -> Result<(), E> {
+/// `stream` is the last part of `value`.
+fn fill_stream<E: From<Unreadable>>(
+    key: &[u8],
+    stream: &Stream,
+    value: Parted<'_>,
+    send: &mut Send<'_, E>,
+) -> Result<(), E> {
+    let mut deleted =
+        BTreeSet::from_iter(stream.groups.iter().flat_map(|group| &group.pending).map(|it| it.id));
+    if !deleted.is_empty() {
+        value.each(|part| {
+            if let Value::Stream(part) = part {
+                part.entries.iter().for_each(|(id, _)| _ = deleted.remove(id));
+            }
+            Ok::<(), E>(())
+        })?;
+    }
     let (mut empty, mut later, mut room) = (Stream::default(), Vec::new(), PENDING_MAX);
     for group in &stream.groups {
-        let is_deleted = |pending: &Pending| {
-            stream.entries.binary_search_by_key(&pending.id, |(id, _)| *id).is_err()
-        };
-        let (pending, rest): (Vec<_>, Vec<_>) = group.pending.iter().partition(|pending| {
-            room = room.saturating_sub(1);
-            room > 0 || is_deleted(pending)
-        });
+        let (pending, rest): (Vec<_>, Vec<_>) =
+            group.pending.iter().partition(|pending: &&Pending| {
+                room = room.saturating_sub(1);
+                room > 0 || deleted.contains(&pending.id)
+            });
         let (name, consumers) = (group.name.clone(), group.consumers.clone());
         empty.groups.push(Group { name, consumers, pending, ..*group });
         later.push(rest);
     }
     send(&[b"RESTORE", key, b"0", &rdb::dump(&Value::Stream(Box::new(empty)))])?;
-    for (id, fields) in &stream.entries {
-        let id = text(*id);
-        send(&Vec::from_iter(
-            [b"XADD", key, &id].into_iter().chain(stream.fields.range(fields.clone())),
-        ))?;
-    }
+    value.each(|part| add_elements(key, part, send))?;
     let (last, added, deleted) =
         (text(stream.last), digits(stream.added), text(stream.deleted_max));
     send(&[b"XSETID", key, &last, b"ENTRIESADDED", &added, b"MAXDELETEDID", &deleted])?;
@@ -144,9 +173,9 @@ mod tests {
         let mut all = Vec::new();
         let mut send = |args: &[&[u8]]| {
             all.push(args.iter().map(|word| word.to_vec()).collect());
-            Ok::<(), ()>(())
+            Ok::<(), Unreadable>(())
         };
-        fill(b"key", value, &mut send).unwrap();
+        fill(b"key", Parted::whole(value), &mut send).unwrap();
         expire_fields(b"key", value, &mut send).unwrap();
         all
     }

@@ -8,6 +8,7 @@ pub mod chunks;
 mod destination;
 mod evictions;
 mod indexes;
+mod parts;
 mod pipeline;
 
 use std::{
@@ -31,6 +32,7 @@ use crate::{ConnectOptions, Targets, Value};
 pub use destination::Destination;
 use evictions::{Evicted, EvictionCheck};
 pub use indexes::{IndexWriter, WrittenIndexes};
+pub use parts::{PART_SIZE, Parted, Parts, Unreadable};
 pub use pipeline::{CHECKED_KEYS_MAX, Content, Pipeline, is_incomplete_name};
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);

@@ -22,7 +22,11 @@ use tool::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{chunks, destination::Destination};
+use super::{
+    chunks,
+    destination::Destination,
+    parts::{Parted, Unreadable},
+};
 use crate::{
     BUSY_TIMEOUT, ConnectOptions, Connection, Remote, Target, Targets, Value, append_request,
 };
@@ -49,20 +53,20 @@ const ADDED_SIZE_MAX: usize = 32;
 /// The value to write to a key.
 #[derive(Clone, Copy)]
 pub enum Content<'a> {
-    Collection(&'a rdb::Value),
+    Collection(Parted<'a>),
     String(&'a [u8]),
 }
 
 impl Content<'_> {
     /// Whether the content is written in pieces, under a temporary name.
     pub fn is_large(self) -> bool {
-        matches!(self, Self::Collection(value) if value.size() > RESTORED_SIZE_MAX)
+        matches!(self, Self::Collection(value) if value.earlier.is_some() || value.last.size() > RESTORED_SIZE_MAX)
     }
 
     /// Returns when a key with this content and the expiry time `of_key` ceases to exist.
     pub(crate) fn ends_at_ms(self, of_key: Option<u64>) -> Option<u64> {
         match self {
-            Self::Collection(value) => value.ends_at_ms(of_key),
+            Self::Collection(value) => value.last.ends_at_ms(of_key),
             Self::String(_) => of_key,
         }
     }
@@ -85,6 +89,12 @@ enum WriteError {
 impl From<io::Error> for WriteError {
     fn from(error: io::Error) -> Self {
         Self::Connection(error)
+    }
+}
+
+impl From<Unreadable> for WriteError {
+    fn from(Unreadable(why): Unreadable) -> Self {
+        Self::Refused(why)
     }
 }
 
@@ -181,8 +191,10 @@ impl Pipeline {
                 args.extend(self.keeps_existing.then_some(b"NX".as_slice()));
                 self.queue(&args, pending)
             }
-            (Content::Collection(value), expires_at) if self.can_restore(value)? => {
-                let (expires_at, payload) = (expires_at.unwrap_or(b"0"), rdb::dump(value));
+            (Content::Collection(value), expires_at)
+                if !content.is_large() && self.can_restore(value.last)? =>
+            {
+                let (expires_at, payload) = (expires_at.unwrap_or(b"0"), rdb::dump(value.last));
                 let args: [&[u8]; 6] =
                     [b"RESTORE", key, expires_at, &payload, b"ABSTTL", b"REPLACE"];
                 self.queue(&args[..args.len() - usize::from(self.keeps_existing)], pending)
@@ -205,7 +217,7 @@ impl Pipeline {
     ) -> Result<bool, Failure> {
         let name = name_in_slot_of(key);
         self.with_key(db, key, |pipeline| {
-            pipeline.fill(&name, value)?;
+            pipeline.fill(&name, Parted::whole(value))?;
             if let Some(at_ms) = expires_at_ms {
                 pipeline.call_checked(&[b"PEXPIREAT", &name, at_ms.to_string().as_bytes()])?;
             }
@@ -335,22 +347,21 @@ impl Pipeline {
         Ok(None)
     }
 
-    /// Returns whether a collection can be written with one RESTORE.
+    /// Returns whether a small collection can be written with one RESTORE.
     fn can_restore(&mut self, value: &rdb::Value) -> io::Result<bool> {
         if value.has_expiring_fields() && self.is_valkey.is_none() {
             self.finish()?;
             let hello = self.connection.hello(false)?;
             self.is_valkey = Some(hello.field("server").and_then(Value::text) == Some(b"valkey"));
         }
-        let is_foreign = value.has_expiring_fields() && self.is_valkey == Some(true);
-        Ok(value.size() <= RESTORED_SIZE_MAX && !is_foreign)
+        Ok(!value.has_expiring_fields() || self.is_valkey != Some(true))
     }
 
     fn set_large(
         &mut self,
         key: &[u8],
         expires_at: Option<&[u8]>,
-        value: &rdb::Value,
+        value: Parted<'_>,
         pending: PendingKey,
     ) -> io::Result<()> {
         self.finish()?;
@@ -380,7 +391,7 @@ impl Pipeline {
         name: &[u8],
         key: &[u8],
         expires_at: Option<&[u8]>,
-        value: &rdb::Value,
+        value: Parted<'_>,
     ) -> Result<Outcome, WriteError> {
         // This check only saves work. RENAMENX is what protects the key.
         if self.keeps_existing && self.call_checked(&[b"EXISTS", key])? != Value::Integer(0) {
@@ -388,7 +399,7 @@ impl Pipeline {
             return Ok(Outcome::Kept);
         }
         self.fill(name, value)?;
-        self.rename(name, key, expires_at, value)
+        self.rename(name, key, expires_at, value.last)
     }
 
     /// An interrupted run may have left a temporary key, under either name.
@@ -399,11 +410,11 @@ impl Pipeline {
         Ok(())
     }
 
-    fn fill(&mut self, name: &[u8], value: &rdb::Value) -> Result<(), WriteError> {
+    fn fill(&mut self, name: &[u8], value: Parted<'_>) -> Result<(), WriteError> {
         self.call_checked(&[b"DEL", name])?;
         self.call_all(|send| chunks::fill(name, value, send))?;
         // Eviction or a flush may have taken the first pieces.
-        if self.call_checked(&[chunks::length_command(value), name])?
+        if self.call_checked(&[chunks::length_command(value.last), name])?
             != Value::Integer(value.count() as i64)
         {
             return Err(WriteError::Refused(
@@ -411,7 +422,7 @@ impl Pipeline {
             ));
         }
         // Only now may fields expire, which changes the length.
-        self.call_all(|send| chunks::expire_fields(name, value, send))
+        self.call_all(|send| chunks::expire_fields(name, value.last, send))
     }
 
     /// Pipelines the requests that `produce` passes to its argument, and waits for all replies.

@@ -144,7 +144,8 @@ fn describe_shortage(
     target: &mut Target<'_>,
     (files_size, is_dump): (u64, bool),
 ) -> Result<String, Failure> {
-    let ((data, _), ImportMemory { limit, policy, .. }) = (target.data_size()?, target.memory);
+    let ((data, _), ImportMemory { limit, policy, .. }) =
+        (target.data_size()?, target.memory.clone());
     let [files_size, data, limit] = [files_size, data, limit].map(size);
     let advice = match policy.order {
         Some(_) if is_dump => {
@@ -155,7 +156,8 @@ fn describe_shortage(
     };
     Ok(format!(
         "the data don't fit in memory: {error}. The files have {files_size}, {data} of data were loaded, and the \
-         limit of the process is {limit}. Raise max-process-memory, or the limit of the container{advice}"
+         limit of the process is {limit}. Raise max-process-memory, or the limit of the container, or set \
+         max-spill{advice}"
     ))
 }
 

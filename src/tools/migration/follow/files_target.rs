@@ -7,7 +7,7 @@
 use std::{
     fs::File,
     io::{self, BufRead, BufReader, Seek as _},
-    path::Path,
+    path::{Path, PathBuf},
     slice,
     sync::atomic::Ordering::Relaxed,
     thread,
@@ -15,7 +15,10 @@ use std::{
 };
 
 use base::record::STRONG_VALUE_SIZE_MAX;
-use client::{LeaderClient, Nodes, append_request};
+use client::{
+    LeaderClient, Nodes, append_request,
+    loader::{PART_SIZE, Parts},
+};
 use data::{
     command::eviction::Policy,
     propagation::create_index,
@@ -61,7 +64,7 @@ const SPARE_PART: u64 = 6;
 const GROWTHS_LEFT: u64 = 2;
 
 /// The memory of the process that imports.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct ImportMemory {
     /// The limit of the process in bytes, or `u64::MAX`.
     pub limit: u64,
@@ -69,8 +72,10 @@ pub struct ImportMemory {
     pub left_of: fn(u64) -> u64,
     /// Which keys of a dump may be evicted if it does not fit.
     pub policy: Policy,
-    /// The `maxmemory` that the server will have, or 0.
+    /// The `maxmemory` that the server will have plus its `max-spill`, or 0.
     pub memory_max: u64,
+    /// Where the server spills, if it does. A collection that exceeds the memory is then read through a file there.
+    pub spill_folder: Option<PathBuf>,
 }
 
 pub struct Loaded {
@@ -151,6 +156,7 @@ impl<'a> Target<'a> {
         Ok(Self {
             nodes,
             selection,
+            value_size_max: memory.value_size_max(),
             memory,
             client,
             routes: Routes::new(&shards[0].slots, &shards),
@@ -158,7 +164,6 @@ impl<'a> Target<'a> {
             writer,
             copy: NewCopy::new(nodes, selection, Method::Fill),
             batches: 0,
-            value_size_max: memory.value_size_max(),
             evicted: 0,
             warnings: Vec::new(),
         })
@@ -171,8 +176,10 @@ impl<'a> Target<'a> {
         if is_snapshot || rdb::MAGICS.iter().any(|magic| start.starts_with(magic)) {
             let mut transfer = Transfer::new(&mut input)?;
             transfer.set_value_size_max(self.value_size_max);
-            while let Some(key) = transfer.next_key()? {
-                self.write_key(&key)?;
+            let mut parts = self.memory.parts();
+            while let Some(key) = transfer.next_key(parts.as_mut().map(|it| it as _))? {
+                self.write_key(&key, parts.as_ref())?;
+                parts.iter_mut().for_each(Parts::clear);
                 transfer.set_value_size_max(self.value_size_max);
             }
             self.write_definitions(&transfer.into_reader())?;
@@ -210,7 +217,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    fn write_key(&mut self, key: &Key<'_>) -> io::Result<()> {
+    fn write_key(&mut self, key: &Key<'_>, parts: Option<&Parts>) -> io::Result<()> {
         if matches!(key.content, Err(Unfit::TooLarge))
             && self.value_size_max < STRONG_VALUE_SIZE_MAX as u64
         {
@@ -225,7 +232,8 @@ impl<'a> Target<'a> {
             thread::sleep(MEASURE_PAUSE);
         }
         let mut snapshot = self.snapshot();
-        let (written, batches) = (snapshot.take(key), snapshot.batches);
+        let (written, batches) =
+            (snapshot.take(key, parts.and_then(Parts::if_any)), snapshot.batches);
         if std::mem::replace(&mut self.batches, batches) / MEASURE_EVERY != batches / MEASURE_EVERY
         {
             self.value_size_max = self.memory.require_room()?;
@@ -307,7 +315,7 @@ impl Target<'_> {
         let mut input = BufReader::new(File::open(path)?);
         let (mut transfer, mut number) = (Transfer::new(&mut input)?, 0);
         transfer.set_value_size_max(self.memory.limit / LARGE_PART);
-        while let Some(key) = transfer.next_key()? {
+        while let Some(key) = transfer.next_key(None)? {
             survey.large.extend(matches!(key.content, Err(Unfit::TooLarge)).then_some(number));
             if let Some(pass) = survey.pass_of(number, &key, self.memory.policy) {
                 *survey.count(pass) += 1;
@@ -329,15 +337,17 @@ impl Target<'_> {
             return Ok(0);
         }
         self.value_size_max = self.memory.value_size_max();
+        let mut parts = self.memory.parts().filter(|_| pass.is_large && !pass.is_evictable);
         for number in 0.. {
             let is_read = pass.is_large && survey.is_large(number);
             let small = self.memory.limit / LARGE_PART;
             transfer.set_value_size_max(if is_read { self.value_size_max } else { small });
-            let Some(key) = transfer.next_key()? else { break };
+            parts.iter_mut().for_each(Parts::clear);
+            let Some(key) = transfer.next_key(parts.as_mut().map(|it| it as _))? else { break };
             if survey.pass_of(number, &key, self.memory.policy) != Some(pass) {
                 continue;
             } else if !pass.is_evictable {
-                self.write_key(&key)?;
+                self.write_key(&key, parts.as_ref())?;
                 stored += 1;
                 continue;
             }
@@ -356,14 +366,14 @@ impl Target<'_> {
     /// Returns whether the key was written. A large one that does not fit is deleted again.
     fn write_evictable(&mut self, key: &Key<'_>, pass: Pass) -> io::Result<bool> {
         if !pass.is_large {
-            return self.write_key(key).map(|()| true);
+            return self.write_key(key, None).map(|()| true);
         }
         let (data, limit) = self.data_size().map_err(other)?;
         let fits = |size| data + size <= limit && self.memory.spares(self.value_size_max, size);
         if !key.content.as_ref().is_ok_and(|value| fits(value.size() as u64)) {
             return Ok(false);
         }
-        match self.write_key(key).and_then(|()| self.commit()) {
+        match self.write_key(key, None).and_then(|()| self.commit()) {
             Err(error) if error.kind() == io::ErrorKind::OutOfMemory => self.reconnect()?,
             Err(error) => return Err(error),
             Ok(()) if self.data_size().map_err(other)?.0 <= limit => return Ok(true),
@@ -399,6 +409,11 @@ struct Fill {
 }
 
 impl ImportMemory {
+    /// A part has half the size of the largest value that is always read.
+    fn parts(&self) -> Option<Parts> {
+        Some(Parts::new(self.spill_folder.as_deref()?, PART_SIZE.min(self.limit / LARGE_PART / 2)))
+    }
+
     fn value_size_max(&self) -> u64 {
         ((self.left_of)(self.limit) / VALUE_PART).max(self.limit / LARGE_PART)
     }

@@ -8,7 +8,10 @@ use std::{
     sync::atomic::Ordering::Relaxed,
 };
 
-use client::{Framing, MARK_SIZE, append_request, loader::chunks};
+use client::{
+    Framing, MARK_SIZE, append_request,
+    loader::{Parted, Parts, Unreadable, chunks},
+};
 use data::{
     command::check_module_value,
     rdb::{self, Key, SearchIndexes, Transfer, Unfit, Value},
@@ -38,6 +41,12 @@ pub(super) struct Snapshot<'a, 'n> {
     pub(super) batches: u64,
     /// A longer string is written in pieces, for which the target needs less memory.
     pub(super) string_size_max: usize,
+}
+
+impl From<Unreadable> for Halt {
+    fn from(Unreadable(why): Unreadable) -> Self {
+        Self::failed(why)
+    }
 }
 
 impl Snapshot<'_, '_> {
@@ -70,8 +79,10 @@ impl Snapshot<'_, '_> {
         let framing = Framing::read(input).map_err(damaged)?;
         let mut bytes = input.take(if let Framing::Size(size) = framing { size } else { u64::MAX });
         let mut transfer = Transfer::new(&mut bytes).map_err(damaged)?;
-        while let Some(key) = transfer.next_key().map_err(damaged)? {
-            self.take(&key)?;
+        let mut parts = Parts::default();
+        while let Some(key) = transfer.next_key(Some(&mut parts)).map_err(damaged)? {
+            self.take(&key, parts.if_any())?;
+            parts.clear();
         }
         let file = transfer.into_reader();
         let (db, libraries, too_large) = (file.stream_db, file.libraries, file.libraries_too_large);
@@ -105,14 +116,15 @@ impl Snapshot<'_, '_> {
         })
     }
 
-    pub(super) fn take(&mut self, key: &Key<'_>) -> Result<(), Halt> {
+    /// `earlier` has the first elements of the key's value, if it was read in parts.
+    pub(super) fn take(&mut self, key: &Key<'_>, earlier: Option<&Parts>) -> Result<(), Halt> {
         let leave_out = |reason: &str| Ok(self.report.leave_out(reason, key.db, key.name)?);
         let Some(db) = self.selection.destination(key.db).map_err(Halt::refused)? else {
             return leave_out(&format!("database {} not in --db", key.db));
         };
         let content = key.content.as_ref().map_err(|why| *why).and_then(check_module_value);
         let unsupported = match (content, self.routes.shard_of(key.name)) {
-            (Ok(value), Some(shard)) => return self.write(shard, db, key, value),
+            (Ok(last), Some(shard)) => return self.write(shard, db, key, Parted { earlier, last }),
             // No client can reach such a key, unless its slot is moving, which ends this copy.
             (Ok(_), None) => return leave_out("in a slot of another primary"),
             (Err(Unfit::Empty), _) => return leave_out("empty"),
@@ -130,7 +142,13 @@ impl Snapshot<'_, '_> {
         )))
     }
 
-    fn write(&mut self, shard: usize, db: u8, key: &Key<'_>, value: &Value) -> Result<(), Halt> {
+    fn write(
+        &mut self,
+        shard: usize,
+        db: u8,
+        key: &Key<'_>,
+        value: Parted<'_>,
+    ) -> Result<(), Halt> {
         self.report.keys.fetch_add(1, Relaxed);
         self.keys += 1;
         let (string_size_max, piece_size) = (self.string_size_max, self.writers[shard].batch_size);
@@ -145,7 +163,7 @@ impl Snapshot<'_, '_> {
         };
         // The commands take the time 0 as invalid, or as no expiry.
         let expiry = key.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
-        match (value, key.name, expiry.as_ref().map(String::as_bytes)) {
+        match (value.last, key.name, expiry.as_ref().map(String::as_bytes)) {
             (Value::String(string), name, at) if string.len() > string_size_max => {
                 send(&[b"DEL", name])?;
                 // The last piece comes first, so that the string is allocated once.
@@ -161,18 +179,18 @@ impl Snapshot<'_, '_> {
             }
             (Value::String(string), name, None) => send(&[b"SET", name, string]),
             (Value::String(string), name, Some(at)) => send(&[b"SET", name, string, b"PXAT", at]),
-            (_, name, at) if value.size() <= chunks::SIZE => send(&[
+            (last, name, at) if value.earlier.is_none() && last.size() <= chunks::SIZE => send(&[
                 b"RESTORE",
                 name,
                 at.unwrap_or(b"0"),
-                &rdb::dump(value),
+                &rdb::dump(last),
                 b"ABSTTL",
                 b"REPLACE",
             ]),
             (_, name, at) => {
                 send(&[b"DEL", name])?;
                 chunks::fill(name, value, &mut send)?;
-                chunks::expire_fields(name, value, &mut send)?;
+                chunks::expire_fields(name, value.last, &mut send)?;
                 at.map_or(Ok(()), |at| send(&[b"PEXPIREAT", name, at]))
             }
         }

@@ -17,11 +17,11 @@ use std::{
 use base::record::VALUE_SIZE_MAX;
 use client::{
     BUSY_TIMEOUT, ConnectOptions, LazyOptions, Remote, Target, Targets,
-    loader::{Content, Destination, Loader, Resume},
+    loader::{Content, Destination, Loader, PART_SIZE, Parted, Parts, Resume},
 };
 use data::{
     command::check_module_value,
-    rdb::{self, Key, SearchIndexes, Unfit, Value},
+    rdb::{self, Key, PartSink, SearchIndexes, Unfit, Value},
     search::Definition,
     store::strong::StrongDb,
 };
@@ -209,10 +209,10 @@ impl Import<'_> {
         );
         let input = InputFile::open(path, &rdb::MAGICS, "an RDB file", &advice)?;
         let (mut progress, mut total) = (Progress::new("checking"), 0);
-        let checked = read_file(&input, |key, offset| {
+        let checked = read_file(&input, None, |key, _, offset| {
             progress.bytes(offset, input.size);
             total += 1;
-            if self.dry_run { run.take(key) } else { Ok(()) }
+            if self.dry_run { run.take(key, None) } else { Ok(()) }
         });
         drop(progress);
         let checked = checked.map_err(|failure| failure.and("nothing was imported"))?;
@@ -260,8 +260,12 @@ impl Import<'_> {
         run.take_libraries(&Vec::from_iter(checked.libraries.iter()), self.skip_functions)?;
         run.take_indexes(checked.indexes);
         run.prepare(self.replace_all)?;
-        let read =
-            if self.dry_run { Ok(()) } else { read_file(&input, |key, _| run.take(key)).map(drop) };
+        let read = if self.dry_run {
+            Ok(())
+        } else {
+            read_file(&input, Some(Parts::default()), |key, earlier, _| run.take(key, earlier))
+                .map(drop)
+        };
         run.finish(&input.name, read, self)
     }
 
@@ -567,7 +571,7 @@ impl ImportState {
                 }
                 match found {
                     ScanResult::Denied(name) => self.deny(db, name),
-                    ScanResult::Key(key) => self.take(key),
+                    ScanResult::Key(key) => self.take(key, None),
                     ScanResult::Other(name, kind) => {
                         self.leave_out(&format!("type {}", kind.escape_debug()), db, name)
                     }
@@ -577,7 +581,8 @@ impl ImportState {
         Ok(self.seen - before)
     }
 
-    fn take(&mut self, key: Key<'_>) -> Result<(), Failure> {
+    /// `earlier` has the first elements of the key's value, if it was read in parts.
+    fn take(&mut self, key: Key<'_>, earlier: Option<&Parts>) -> Result<(), Failure> {
         let of_key = key.expires_at_ms;
         let ends_at_ms = key.content.as_ref().map_or(of_key, |value| value.ends_at_ms(of_key));
         let is_expired = ends_at_ms.is_some_and(|end| end <= now_ms());
@@ -600,7 +605,13 @@ impl ImportState {
                     format!("type {} for database {}", value.type_name(), db.number())
                 }
                 // If the cluster does not reveal whether the database is strong, try anyway; it may refuse the key.
-                (_, Some(true) | None) => return self.write(*db, &key, Content::Collection(value)),
+                (_, Some(true) | None) => {
+                    return self.write(
+                        *db,
+                        &key,
+                        Content::Collection(Parted { earlier, last: value }),
+                    );
+                }
             },
         };
         self.leave_out(&reason, key.db, key.name)
@@ -699,21 +710,40 @@ impl ImportState {
     }
 }
 
-/// Reads an RDB file, and calls `visit` with each key and its offset in the file. Returns the reader, which then
-/// knows what the file contains besides keys.
+/// Drops the parts of large collections, when a file is only checked.
+struct DropParts;
+
+impl PartSink for DropParts {
+    fn part_size(&self) -> u64 {
+        PART_SIZE
+    }
+
+    fn take(&mut self, _: Value) -> bool {
+        true
+    }
+}
+
+/// Reads an RDB file, and calls `visit` with each key, its earlier `parts` if those are kept, and its offset in the
+/// file. Returns the reader, which then knows what the file contains besides keys.
 fn read_file(
     input: &InputFile,
-    mut visit: impl FnMut(Key<'_>, u64) -> Result<(), Failure>,
+    mut parts: Option<Parts>,
+    mut visit: impl FnMut(Key<'_>, Option<&Parts>, u64) -> Result<(), Failure>,
 ) -> Result<rdb::Reader<BufReader<&File>>, Failure> {
     let failed = |error| input.failure(&error);
     let bytes = BufReader::with_capacity(READ_SIZE, input.rewound()?);
     let mut reader = rdb::Reader::new(bytes).map_err(failed)?;
     loop {
         let offset = reader.offset();
-        match reader.next_key().map_err(failed)? {
-            Some(key) => visit(key, offset)?,
+        let sink: &mut dyn PartSink = match &mut parts {
+            Some(parts) => parts,
+            None => &mut DropParts,
+        };
+        match reader.next_key_in_parts(Some(sink)).map_err(failed)? {
+            Some(key) => visit(key, parts.as_ref().and_then(Parts::if_any), offset)?,
             None => return Ok(reader),
         }
+        parts.iter_mut().for_each(Parts::clear);
     }
 }
 

@@ -8,7 +8,10 @@ use std::{
     },
 };
 
-use crate::system::{Activity, WatchedThread};
+use crate::{
+    process::transfers,
+    system::{Activity, WatchedThread},
+};
 use base::{
     record::NodeId,
     time::{Instant, Millis},
@@ -35,8 +38,8 @@ pub(super) struct Turn {
     /// One more than the microsecond at which the turn began, or 0 between turns.
     began: AtomicU64,
     running: Arc<RunningRequest>,
-    /// The reactor's thread, if the system reports its activity.
-    thread: OnceLock<WatchedThread>,
+    /// The reactor's thread, if the system reports its activity, and its count of [`transfers`].
+    thread: OnceLock<(WatchedThread, Arc<AtomicU64>)>,
 }
 
 /// The id of the running request. A reader may see a mix of two requests, but not the same mix in two consecutive
@@ -63,7 +66,7 @@ impl Turn {
     pub(super) fn attach_this_thread(&self) {
         RUNNING.set(Some(Arc::clone(&self.running)));
         if let Some(thread) = WatchedThread::current() {
-            self.thread.get_or_init(|| thread);
+            self.thread.get_or_init(|| (thread, transfers::of_this_thread()));
         }
     }
 
@@ -87,9 +90,12 @@ impl Turn {
             .filter(|request| request.number != 0)
     }
 
-    /// Returns the state of the reactor's thread, or `None` if the system does not report it.
+    /// Returns the state of the reactor's thread, or `None` if the system does not report it. A completed read or
+    /// write of the scratch file counts as a tick (D8).
     pub(super) fn activity(&self) -> Option<Activity> {
-        self.thread.get()?.activity()
+        let (thread, transfers) = self.thread.get()?;
+        let activity = thread.activity()?;
+        Some(Activity { ticks: activity.ticks + transfers.load(Relaxed), ..activity })
     }
 }
 
@@ -99,7 +105,7 @@ pub(super) struct Observation {
     pub(super) began: Instant,
     /// Whether another member has asked that this node count as failed for the rest of the turn.
     pub(super) has_resigned: bool,
-    /// The reactor's processor time at the last check.
+    /// The reactor's ticks at the last check.
     ticks: Option<u64>,
     /// The request that was running at the last check.
     request: Option<RequestId>,

@@ -13,6 +13,9 @@ use rustix::fs::{Advice, AtFlags, CWD, OFlags, fadvise, linkat, open, statfs, sy
 const SHARED_MEMORY: &str = "/dev/shm";
 /// The types of tmpfs and ramfs in statfs(2).
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+/// The bytes that one call is sure to read ahead. Linux truncates a range to the device's window, which is 128 KiB by
+/// default.
+const READ_AHEAD_MAX: u64 = 128 * 1024;
 
 /// Creates a file for writing that has no name, and so leaves nothing behind if the process is killed. Returns `None`
 /// if the system can't do that in `folder`.
@@ -30,6 +33,20 @@ pub fn link_unnamed(file: &File, path: &Path) -> io::Result<()> {
 pub(crate) fn drop_cached_pages(file: &File, size: u64) {
     // The call is only advice, so a failure does not matter.
     let _ = fadvise(file, 0, NonZero::new(size), Advice::DontNeed);
+}
+
+/// Makes a read of `file` fetch only the bytes that it asks for.
+pub(crate) fn turn_off_read_ahead(file: &File) {
+    let _ = fadvise(file, 0, None, Advice::Random);
+}
+
+/// Starts to read a range of a file into the page cache.
+pub(crate) fn read_ahead(file: &File, offset: u64, size: u64) {
+    let end = offset + size;
+    for start in (offset..end).step_by(READ_AHEAD_MAX as usize) {
+        let _ =
+            fadvise(file, start, NonZero::new(READ_AHEAD_MAX.min(end - start)), Advice::WillNeed);
+    }
 }
 
 /// Syncs the whole file system that contains `path`. This needs no permissions on other directories.

@@ -22,7 +22,10 @@ use tracing::debug;
 
 pub(crate) use cgroup::{Group, limited_groups};
 pub use files::{create_unnamed, link_unnamed};
-pub(crate) use files::{drop_cached_pages, is_in_memory, shared_memory, sync_file_system};
+pub(crate) use files::{
+    drop_cached_pages, is_in_memory, read_ahead, shared_memory, sync_file_system,
+    turn_off_read_ahead,
+};
 pub(crate) use procfs::{
     WatchedThread, boot_id, ignores_signal, machine_memory, machine_used, processor_us,
     resident_bytes, resident_parts,

@@ -7,7 +7,7 @@ use std::io;
 
 use client::{
     Remote, Value as Reply, append_request,
-    loader::{CHECKED_KEYS_MAX, Content, Destination, Loader},
+    loader::{CHECKED_KEYS_MAX, Content, Destination, Loader, Parted},
 };
 use data::{
     rdb::{Stream, Value},
@@ -122,7 +122,7 @@ impl Writer {
         let is_marked = self.marks_all || lost.version.is_some();
         let content = match value {
             Value::String(bytes) => Content::String(bytes),
-            collection => Content::Collection(collection),
+            collection => Content::Collection(Parted::whole(collection)),
         };
         if outcome == Outcome::Restored && !is_marked && *version == Reply::Null {
             return loader.set(db, key, content, *expires_at_ms);
