@@ -11,7 +11,7 @@ use base::{
 use os::{AccessOptions, DataOptions, Listeners, Reactor, SpillSettings, config::Fsync};
 
 use super::{
-    backups::{PROGRAM, address, path},
+    backups::{PROGRAM, address, json_of, path},
     common::{Client, Nodes, Process, quorate, wait_for, wait_for_strong, wait_until},
     directory::expect_refusal,
 };
@@ -155,7 +155,9 @@ fn a_list_beyond_memory_passes_through_backups_dumps_and_imports() {
     let mut restored = Nodes::prepare(1, &FLAGS);
     run_within_limit(&["restore", &live, "--data", &restored.directory(0).display().to_string()]);
     restored.start_all();
-    for nodes in [&mut imported, &mut restored] {
+    let mut filled = Nodes::start_with(1, &FLAGS);
+    run_within_limit(&["restore", &live, "--to", &address(&filled)]);
+    for nodes in [&mut imported, &mut restored, &mut filled] {
         let pops = nodes.client(0).pipeline(&vec!["LPOP queue\n".to_owned(); JOBS]);
         assert!(pops.into_iter().eq((0..JOBS).map(job)));
         assert_was_within_limit(nodes.process(0));
@@ -185,8 +187,16 @@ fn a_flush_of_values_beyond_memory_is_undone() {
     let mut nodes = Nodes::start_with(1, &FLAGS);
     let mut client = nodes.client(0);
     send_each(&mut client, "SET job:# @", JOBS);
+    send_each(&mut client, "RPUSH queue @", JOBS);
+    send_each(&mut client, "XADD events 1-# job @", JOBS / 5);
     assert_eq!(client.ask("FLUSHALL"), "OK");
-    run_within_limit(&["undo", &address(&nodes), "--yes"]);
+    let undo = ["undo", &address(&nodes), "--yes"];
+    run_within_limit(&undo);
+    // A further run finds that the keys are back, unless one differs.
+    assert_eq!(quorate(&undo).code, Some(0));
+    assert!(client.ask("LINDEX queue 7000") == job(7000));
+    assert_eq!([client.ask("LSET queue 7000 other"), client.ask("XLEN events")], ["OK", "3000"]);
+    assert_eq!(json_of(&["undo", &address(&nodes), "--dry-run"])["already_back"], JOBS + 1);
     let keys = Vec::from_iter((0..JOBS).map(|number| format!("job:{number}")));
     assert!(client.table(&keys).into_iter().eq((0..JOBS).map(job)));
     assert_was_within_limit(nodes.process(0));

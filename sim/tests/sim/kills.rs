@@ -8,13 +8,14 @@ use std::{
 use base::probe::Mutant;
 use sim::mutants::OTHERS_HEADING;
 
-const FOLDERS: [&str; 7] = [
+const FOLDERS: [&str; 8] = [
     "sim/disk/tests",
     "sim/raft/tests",
     "sim/tests",
     "src/replication/cluster/tests",
     "src/server/node/shards/pubsub/incoming",
     "src/server/os/disk/ownership",
+    "tests/cluster",
     "tests/node",
 ];
 const INTRODUCTION: &str = "\

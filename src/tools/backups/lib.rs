@@ -15,6 +15,7 @@
 
 mod backup;
 mod history;
+mod large_key;
 mod points;
 mod restore;
 

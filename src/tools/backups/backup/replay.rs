@@ -37,6 +37,7 @@ use node::backup::{BackupWriter, CHANGE_SIZE_MAX, lacks_base};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{accounts::Accounts, key_groups::KeyGroups};
+use crate::large_key::Spilling;
 
 /// Maximum bytes of records in memory, besides the parts of one key or group that can't be cold.
 pub(crate) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
@@ -104,8 +105,7 @@ pub(crate) struct Replayer<'a> {
     /// The group of the first change. `is_mixed` is set once a change of another group has been seen.
     first_group: Option<u64>,
     is_mixed: bool,
-    /// Whether one key or group has exceeded the limit.
-    has_outgrown: bool,
+    spilling: Spilling,
     /// Number of changes that did not fit their collection before the spill.
     mismatches: u64,
     /// The version after which changes may lack the earlier changes of their key.
@@ -132,7 +132,7 @@ impl<'a> Replayer<'a> {
             sinks: None,
             first_group: None,
             is_mixed: false,
-            has_outgrown: false,
+            spilling: Spilling::default(),
             mismatches: 0,
             first_gap: None,
         }
@@ -226,7 +226,7 @@ impl<'a> Replayer<'a> {
             if is_full {
                 return self.spill();
             }
-            self.balance();
+            self.spilling.balance(&mut self.tables, self.folder, self.memory_max);
             return Ok(());
         }
         let mut encoded = Vec::new();
@@ -243,20 +243,6 @@ impl<'a> Replayer<'a> {
         match key {
             Some((_, key)) => self.part_of(key).push(Entry::Strong(&encoded)),
             None => self.parts.iter_mut().try_for_each(|part| part.push(Entry::Strong(&encoded))),
-        }
-    }
-
-    /// Keeps a single key or group within the limit. It stays in memory as far as the folder can't take it.
-    fn balance(&mut self) {
-        if !self.has_outgrown && self.tables.keys.totals().stored_bytes > self.memory_max {
-            self.has_outgrown = true;
-            if let Ok(file) = os::temporary_spill_file(self.folder) {
-                self.tables.spill_to(file);
-                self.tables.set_hot_max(self.memory_max);
-            }
-        }
-        if self.has_outgrown {
-            self.tables.balance();
         }
     }
 

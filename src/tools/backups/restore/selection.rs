@@ -211,18 +211,17 @@ impl Selection {
         visit: &mut Visit<'_>,
     ) -> Result<(), Failure> {
         let (wall_ms, mut assembler) = (now_ms(), KeyAssembler::new());
-        let mut pass = |from: Destination, record: Record<'_>, collection: Option<&Value>| {
+        let mut pass = |from: Destination, record: Record<'_>, collection: Option<Parted<'_>>| {
             let Some(route) = routes.iter().find(|route| route.from == from) else { return Ok(()) };
-            let has_fields =
-                collection.and_then(|value| value.ends_at_ms(None)).is_none_or(|end| end > wall_ms);
+            let has_fields = collection
+                .and_then(|value| value.last.ends_at_ms(None))
+                .is_none_or(|end| end > wall_ms);
             let state = if record.value.is_none() {
                 State::Tombstone
             } else if Some(record.version) <= backup.contents.flushed[record.db.index()] {
                 State::Flushed
             } else if let Some(value) = record.visible(wall_ms).filter(|_| has_fields) {
-                let content = collection
-                    .map(Parted::whole)
-                    .map_or(Content::String(value), Content::Collection);
+                let content = collection.map_or(Content::String(value), Content::Collection);
                 State::Live(content, record.expires_at_ms)
             } else {
                 State::Expired

@@ -11,6 +11,7 @@ use std::{
 };
 
 use data::rdb::{self, PartSink, Value};
+use tool::Failure;
 
 /// The default size of a part in bytes. A smaller collection needs no file.
 pub const PART_SIZE: u64 = 4 << 20;
@@ -43,6 +44,12 @@ pub struct Parted<'a> {
     pub earlier: Option<&'a Parts>,
     /// The last elements, and all that a stream has besides its entries.
     pub last: &'a Value,
+}
+
+impl From<Unreadable> for Failure {
+    fn from(Unreadable(why): Unreadable) -> Self {
+        Self::Remote(why)
+    }
 }
 
 impl Default for Parts {
@@ -117,7 +124,7 @@ impl<'a> Parted<'a> {
     }
 
     /// Calls `visit` with each part, and at the end with `last`.
-    pub(super) fn each<E: From<Unreadable>>(
+    pub fn each<E: From<Unreadable>>(
         self,
         mut visit: impl FnMut(&Value) -> Result<(), E>,
     ) -> Result<(), E> {

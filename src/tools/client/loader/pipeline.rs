@@ -212,12 +212,12 @@ impl Pipeline {
         db: Destination,
         key: &[u8],
         version: &Value,
-        value: &rdb::Value,
+        value: Parted<'_>,
         expires_at_ms: Option<u64>,
     ) -> Result<bool, Failure> {
         let name = name_in_slot_of(key);
         self.with_key(db, key, |pipeline| {
-            pipeline.fill(&name, Parted::whole(value))?;
+            pipeline.fill(&name, value)?;
             if let Some(at_ms) = expires_at_ms {
                 pipeline.call_checked(&[b"PEXPIREAT", &name, at_ms.to_string().as_bytes()])?;
             }

@@ -7,7 +7,7 @@ use std::{
     collections::BTreeSet,
     env,
     fs::File,
-    io::{self, BufReader, BufWriter, Read as _, Seek as _, Write as _},
+    io::{self, BufRead, BufReader, BufWriter, Read as _, Seek as _, Write as _},
 };
 
 use base::{
@@ -18,6 +18,7 @@ use base::{
     shards::{ShardId, ShardState},
     slot::Slot,
 };
+use client::loader::{Parted, Parts};
 use data::{
     command::value_of,
     rdb::{self, Value},
@@ -41,6 +42,7 @@ use crate::{
         filter::Filter,
         walk::{Coverage, walk_range},
     },
+    large_key::{KeyFile, is_large, read_in_parts},
 };
 
 pub(super) struct Lost {
@@ -63,12 +65,20 @@ pub(super) struct LostKey {
     /// The database that the key is written to.
     pub(super) db: StrongDb,
     pub(super) key: Vec<u8>,
+    /// The first parts of a large list or stream. `value` is then only its last one.
+    pub(super) earlier: Option<Parts>,
     pub(super) value: Value,
     pub(super) expires_at_ms: Option<u64>,
     /// The version that the incident has given the key, unless it has deleted it.
     pub(super) version: Option<Version>,
     /// Whether the key was written or deleted since. If it is missing now, a client wants it so.
     pub(super) is_used: bool,
+}
+
+impl LostKey {
+    pub(super) const fn parted(&self) -> Parted<'_> {
+        Parted { earlier: self.earlier.as_ref(), last: &self.value }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -174,15 +184,20 @@ impl Lost {
     ) -> io::Result<()> {
         let collection = tables.keys.collection_of(db, record.key);
         let value = match collection {
-            None => Value::String(record.value.unwrap_or_default().to_vec()),
+            None => Some(Value::String(record.value.unwrap_or_default().to_vec())),
             // A repair has lost all elements.
             Some(collection) if collection.elements.is_empty() => return Ok(()),
-            Some(collection) => value_of(collection),
+            Some(collection) if is_large(collection) => None,
+            Some(collection) => Some(value_of(collection)),
         };
-        if matches!(value, Value::Hash(..)) && value.count() == 0 {
+        if matches!(&value, Some(hash @ Value::Hash(..)) if hash.count() == 0) {
             return Ok(());
         }
-        let (to, mut head, payload) = (self.into.unwrap_or(db), Vec::new(), rdb::dump(&value));
+        let (to, mut head, payload) = (
+            self.into.unwrap_or(db),
+            Vec::new(),
+            value.as_ref().map(rdb::dump).unwrap_or_default(),
+        );
         Body::of(&mut head)
             .u8(to.number())
             .sized(record.key)
@@ -191,7 +206,12 @@ impl Lost {
         self.databases.insert(db);
         self.ids.push(KeyId::of(to, record.key));
         let size = ((head.len() + payload.len()) as u64).to_le_bytes();
-        [&size[..], &head, &payload].iter().try_for_each(|part| self.file.write_all(part))
+        [&size[..], &head, &payload].iter().try_for_each(|part| self.file.write_all(part))?;
+        // A large value has an empty payload, and follows it as a file.
+        if value.is_none() {
+            io::copy(&mut KeyFile::new(&tables.keys, db, record), &mut self.file)?;
+        }
+        Ok(())
     }
 
     /// Reads in the logs which of the keys clients have used since the incident, which began at `first_ms`. These
@@ -263,18 +283,23 @@ impl Lost {
             reader.read_exact(&mut size)?;
             let mut bytes = vec![0; u64::from_le_bytes(size) as usize];
             reader.read_exact(&mut bytes)?;
-            self.decode(&bytes).ok_or_else(|| io::Error::from(io::ErrorKind::InvalidData))
+            self.decode(&bytes, &mut reader)
+                .ok_or_else(|| io::Error::from(io::ErrorKind::InvalidData))
         };
         (0..self.count()).try_for_each(|_| visit(read().map_err(temporary)?))
     }
 
-    fn decode(&self, bytes: &[u8]) -> Option<LostKey> {
+    fn decode(&self, bytes: &[u8], rest: &mut dyn BufRead) -> Option<LostKey> {
         let mut fields = Fields::of(bytes);
         let (db, key) = (StrongDb::new(fields.u8()?)?, fields.sized()?.to_vec());
         let expires_at_ms = Some(fields.u64()?).filter(|at_ms| *at_ms > 0);
         let version = Some(fields.version()?).filter(|version| *version != Version::NONE);
         let is_used = *self.are_used.get(self.ids.binary_search(&KeyId::of(db, &key)).ok()?)?;
-        Some(LostKey { db, key, value: load(fields.rest()?)?, expires_at_ms, version, is_used })
+        let (earlier, value) = match fields.rest()? {
+            [] => read_in_parts(rest).ok().map(|(parts, last)| (Some(parts), last))?,
+            payload => (None, load(payload)?),
+        };
+        Some(LostKey { db, key, earlier, value, expires_at_ms, version, is_used })
     }
 }
 

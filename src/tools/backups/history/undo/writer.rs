@@ -3,11 +3,11 @@
 //! Every write is conditional, and a key appears in one step. So a client's write always wins, and a run that is killed
 //! leaves at most a temporary key, which the next run removes.
 
-use std::io;
+use std::{io, slice};
 
 use client::{
-    Remote, Value as Reply, append_request,
-    loader::{CHECKED_KEYS_MAX, Content, Destination, Loader, Parted},
+    Remote, Value as Reply, append_request, elements,
+    loader::{CHECKED_KEYS_MAX, Content, Destination, Loader},
 };
 use data::{
     rdb::{Stream, Value},
@@ -48,7 +48,8 @@ impl Writer {
                 self.take(&std::mem::take(&mut batch))?;
                 size = 0;
             }
-            size += key.key.len() + key.value.size();
+            size +=
+                key.key.len() + if key.earlier.is_some() { BATCH_SIZE } else { key.value.size() };
             batch.push(key);
             Ok(())
         });
@@ -71,17 +72,23 @@ impl Writer {
             .zip(&versions)
             .filter(|(_, version)| **version != Reply::Null)
             .map(|(key, _)| key);
-        let values = self.ask("DUMP", present.clone(), |key, reply| {
-            let Some(value) = reply.text().and_then(load) else { return (false, false) };
-            let is_equal = are_equal(&value, &key.value);
-            (is_equal, is_equal || includes(&value, &key.value))
-        })?;
+        let values =
+            self.ask("DUMP", present.clone().filter(|key| key.earlier.is_none()), |key, reply| {
+                let Some(value) = reply.text().and_then(load) else { return (false, false) };
+                let is_equal = are_equal(&value, &key.value);
+                (is_equal, is_equal || includes(&value, &key.value))
+            })?;
         let expiries = self.ask("PEXPIRETIME", present, |key, reply| {
             reply == Reply::Integer(key.expires_at_ms.map_or(-1, |at_ms| at_ms as i64))
         })?;
-        let mut compared = values.into_iter().zip(expiries);
+        let (mut values, mut expiries) = (values.into_iter(), expiries.into_iter());
         for (key, version) in batch.iter().zip(&versions) {
-            let present = if *version == Reply::Null { None } else { compared.next() };
+            let present = match key.earlier {
+                _ if *version == Reply::Null => None,
+                Some(_) => Some(self.has_parts(key).map(|is_equal| (is_equal, is_equal))?)
+                    .zip(expiries.next()),
+                None => values.next().zip(expiries.next()),
+            };
             let ((is_equal, has_content), has_expiry) = present.unwrap_or_default();
             let is_same = is_equal && has_expiry;
             let outcome =
@@ -97,6 +104,46 @@ impl Writer {
         }
         self.count_overtaken();
         Ok(())
+    }
+
+    /// Whether the present key has the elements of a large list or stream, and no others.
+    fn has_parts(&mut self, lost: &LostKey) -> Result<bool, Failure> {
+        let mut ask = |words: &[&[u8]]| self.remote.run(|connection| connection.call(words));
+        let length: &[u8] = if matches!(lost.value, Value::List(_)) { b"LLEN" } else { b"XLEN" };
+        let mut is_equal =
+            ask(&[length, &lost.key])? == Reply::Integer(lost.parted().count() as i64);
+        let mut rank = 0;
+        lost.parted().each(|part| {
+            let (command, range, wanted): (&[u8], _, Vec<&[u8]>) = match part {
+                _ if !is_equal || part.count() == 0 => return Ok::<(), Failure>(()),
+                Value::List(all) => {
+                    let first = rank;
+                    rank += all.len();
+                    (
+                        b"LRANGE",
+                        [first, rank - 1].map(|rank| rank.to_string()),
+                        all.iter().collect(),
+                    )
+                }
+                Value::Stream(stream) => {
+                    let ends = [0, part.count() - 1].map(|at| stream.entries[at].0);
+                    (
+                        b"XRANGE",
+                        ends.map(|(ms, number)| format!("{ms}-{number}")),
+                        stream.fields.iter().collect(),
+                    )
+                }
+                _ => return Ok(()),
+            };
+            let reply = ask(&[command, &lost.key, range[0].as_bytes(), range[1].as_bytes()])?;
+            // An entry of a stream is its ID and its fields.
+            let found = elements(&reply)
+                .iter()
+                .flat_map(|one| elements(one).get(1).map_or(slice::from_ref(one), elements));
+            is_equal = found.map(Reply::text).eq(wanted.into_iter().map(Some));
+            Ok(())
+        })?;
+        Ok(is_equal)
     }
 
     /// `version` is that of the present key, if there is one.
@@ -122,7 +169,7 @@ impl Writer {
         let is_marked = self.marks_all || lost.version.is_some();
         let content = match value {
             Value::String(bytes) => Content::String(bytes),
-            collection => Content::Collection(Parted::whole(collection)),
+            _ => Content::Collection(lost.parted()),
         };
         if outcome == Outcome::Restored && !is_marked && *version == Reply::Null {
             return loader.set(db, key, content, *expires_at_ms);
@@ -132,7 +179,7 @@ impl Writer {
             loader.pipeline.remove_incomplete(db, key)?;
         }
         if outcome == Outcome::Restored
-            && !loader.pipeline.replace(db, key, version, value, *expires_at_ms)?
+            && !loader.pipeline.replace(db, key, version, lost.parted(), *expires_at_ms)?
         {
             self.tallies.on_overtaken(lost.db, key);
             self.rewritten.add(lost.db, key, Some(value));
@@ -162,7 +209,10 @@ impl Writer {
             connection.send(&requests)?;
             let read = |key: &LostKey| match connection.read_reply_of_any_size()? {
                 // A value that is too large for DUMP counts as different.
-                Reply::Error(error) if command != "DUMP" || !error.starts_with("ERR") => {
+                Reply::Error(error)
+                    if command != "DUMP"
+                        || !["ERR", "OOM"].iter().any(|code| error.starts_with(code)) =>
+                {
                     let (key, error) = (display_key(&key.key), escape_controls(error));
                     Err(io::Error::other(format!("{command} \"{key}\": {error}")))
                 }
