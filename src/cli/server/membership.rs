@@ -8,8 +8,8 @@ use client::Retry;
 use log::{Disk as _, Home, OpenError, Owner};
 use node::discovery::{Discovery, State};
 use os::{
-    AccessOptions, DataOptions, Directory, JoinResponse, Listeners, NodeError, ask_to_be_added,
-    idle_while, send_join_request,
+    AccessOptions, DataOptions, Directory, JoinResponse, Listeners, MemoryLimit, NodeError,
+    ask_to_be_added, idle_while, send_join_request,
     tls::{Tls, TlsFiles, TlsOptions},
 };
 use tool::{Failure, output::print};
@@ -78,8 +78,7 @@ pub(super) struct MembershipOptions<'a> {
     /// Whether `--advertise` is given, so that the node's address may differ from the stored one.
     pub(super) advertises: bool,
     pub(super) data: &'a DataOptions,
-    /// The limit of this process, or 0 for none.
-    pub(super) memory_limit: u64,
+    pub(super) memory_limit: MemoryLimit,
     pub(super) tls: Option<&'a TlsOptions>,
 }
 

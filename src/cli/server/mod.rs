@@ -15,8 +15,8 @@ use backups::{Founder, NodeArchive, check_restore_has_ended};
 use base::members::Members;
 use node::{ClusterOptions, SentinelOptions};
 use os::{
-    AccessOptions, ArchiveReader, Configuration, DataOptions, Listeners, Reactor, Recovered,
-    Recovering, Restarter, config::Fsync, links_max, tls::TlsFiles,
+    AccessOptions, ArchiveReader, Configuration, DataOptions, Listeners, MemoryLimit, Reactor,
+    Recovered, Recovering, Restarter, config::Fsync, links_max, tls::TlsFiles,
 };
 use tool::{
     Failure,
@@ -115,20 +115,15 @@ fn serve(
     let local = LocalServer::new(&listening, socket, access.needs_password());
     let _removes_file_when_dropped = local.and_then(|server| server.publish());
     launcher.on_listening()?;
-    let (from_flags, mut options, advertises) =
-        (config.into_members(port), node.data(port), network.advertise.is_some());
-    options.keeps_nothing = network.redis.refusals.persistence;
-    options.process_max = loaded.parameters().process_max;
-    options.spill = loaded.flags.spill.settings();
-    if options.keeps_nothing && options.spill.directory.is_none() {
-        options.spill.directory = launcher.spill_folder().map(Path::to_owned);
-    }
+    let (from_flags, advertises) = (config.into_members(port), network.advertise.is_some());
+    let mut options = data_options(&loaded, port, launcher);
+    let process = os::process_limit(options.process_max).unwrap_or(0);
     let membership = MembershipOptions {
         from_flags,
         join: &node.join,
         discovers: node.discovers(),
         advertises,
-        memory_limit: os::process_limit(options.process_max).unwrap_or(0),
+        memory_limit: MemoryLimit { process, spill: options.spill.size_max },
         data: &options,
         tls: access.tls.as_ref(),
     };
@@ -166,6 +161,20 @@ fn serve(
     launcher.on_ready();
     reactor.run()?;
     Ok(discovery::removed_by(&options.path).map_or(Ending::Stopped, |_| Ending::Removed))
+}
+
+fn data_options(loaded: &LoadedSettings, port: u16, launcher: &dyn Launcher) -> DataOptions {
+    let (keeps_nothing, mut spill) =
+        (loaded.flags.network.redis.refusals.persistence, loaded.flags.spill.settings());
+    if keeps_nothing && spill.directory.is_none() {
+        spill.directory = launcher.spill_folder().map(Path::to_owned);
+    }
+    DataOptions {
+        keeps_nothing,
+        process_max: loaded.parameters().process_max,
+        spill,
+        ..loaded.flags.node.data(port)
+    }
 }
 
 /// Opens the ports besides the main one. Returns their lines of the startup output.

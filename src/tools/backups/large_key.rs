@@ -7,12 +7,15 @@ use std::{
     path::Path,
 };
 
-use base::record::Record;
 use client::loader::Parts;
 use data::{
     export::{FileOptions, KeyCursor, Outline, RdbEncoder},
     rdb::{Transfer, Value},
-    store::strong::{Collection, Keys, Kind, StrongDb, Tables},
+    store::{
+        sequence::Sequence,
+        spill::Reader,
+        strong::{Collection, Kind, Tables, WholeKey},
+    },
 };
 
 /// A collection of more bytes is converted in parts.
@@ -48,11 +51,26 @@ impl Spilling {
     }
 }
 
+/// Appends the next slice of a key, and keeps none of the cold leaves that it reads.
+pub(crate) fn encode_slice(
+    encoder: &mut RdbEncoder,
+    key: WholeKey<'_>,
+    cursor: &mut KeyCursor,
+    out: &mut Vec<u8>,
+) {
+    let reader = Reader::default();
+    let collection = key.collection.map(|collection| match collection.elements {
+        Sequence::Tree(tree, _) => {
+            Collection { elements: Sequence::Tree(tree, &reader), ..collection }
+        }
+        Sequence::Packed(_) => collection,
+    });
+    encoder.key(WholeKey { collection, ..key }, cursor, SLICE_SIZE, out);
+}
+
 /// The bytes of an RDB file with one key.
 pub(crate) struct KeyFile<'k> {
-    keys: &'k Keys,
-    db: StrongDb,
-    record: Record<'k>,
+    key: WholeKey<'k>,
     /// `None` once the end of the file is encoded.
     encoder: Option<RdbEncoder>,
     cursor: KeyCursor,
@@ -60,11 +78,11 @@ pub(crate) struct KeyFile<'k> {
 }
 
 impl<'k> KeyFile<'k> {
-    pub(crate) fn new(keys: &'k Keys, db: StrongDb, record: Record<'k>) -> Self {
+    pub(crate) fn new(key: WholeKey<'k>) -> Self {
         let mut bytes = Vec::new();
         let encoder =
             Some(RdbEncoder::begin(&FileOptions::default(), &Outline::default(), &mut bytes));
-        Self { keys, db, record, encoder, cursor: KeyCursor::START, slice: io::Cursor::new(bytes) }
+        Self { key, encoder, cursor: KeyCursor::START, slice: io::Cursor::new(bytes) }
     }
 }
 
@@ -77,12 +95,7 @@ impl Read for KeyFile<'_> {
             if self.cursor.is_done() {
                 encoder.end(&mut bytes);
             } else {
-                encoder.key(
-                    self.keys.whole(self.db, self.record),
-                    &mut self.cursor,
-                    SLICE_SIZE,
-                    &mut bytes,
-                );
+                encode_slice(&mut encoder, self.key, &mut self.cursor, &mut bytes);
                 self.encoder = Some(encoder);
             }
             self.slice = io::Cursor::new(bytes);

@@ -64,7 +64,7 @@ fn drain(tables: &mut Tables, visit: &mut Visit<'_>) -> Result<(), Failure> {
     let has_content = |value: &Value| value.count() > 0 || matches!(value, Value::Stream(_));
     let (parts, value) = if stored.is_some_and(is_large) {
         let (parts, last) =
-            read_in_parts(&mut BufReader::new(KeyFile::new(&tables.keys, db, record)))?;
+            read_in_parts(&mut BufReader::new(KeyFile::new(tables.keys.whole(db, record))))?;
         (Some(parts), Some(last))
     } else {
         (

@@ -21,7 +21,10 @@ use tool::{
 };
 
 use super::selection::{Route, Selection, filled};
-use crate::backup::{BackupFile, FinalState, MEMORY_MAX, Replayer};
+use crate::{
+    backup::{BackupFile, FinalState, MEMORY_MAX, Replayer},
+    large_key::encode_slice,
+};
 
 /// Number of bytes that are collected for one write to the file.
 const BUFFER_SIZE: usize = 256 * 1024;
@@ -64,7 +67,7 @@ impl Conversion<'_> {
             let Some(key) = self.key_of(state) else { return Ok(()) };
             let mut cursor = KeyCursor::START;
             while !cursor.is_done() {
-                encoder.key(key, &mut cursor, BUFFER_SIZE, &mut buffer);
+                encode_slice(&mut encoder, key, &mut cursor, &mut buffer);
                 if buffer.len() >= BUFFER_SIZE {
                     flush(&mut buffer)?;
                 }

@@ -209,7 +209,7 @@ impl Lost {
         [&size[..], &head, &payload].iter().try_for_each(|part| self.file.write_all(part))?;
         // A large value has an empty payload, and follows it as a file.
         if value.is_none() {
-            io::copy(&mut KeyFile::new(&tables.keys, db, record), &mut self.file)?;
+            io::copy(&mut KeyFile::new(tables.keys.whole(db, record)), &mut self.file)?;
         }
         Ok(())
     }
