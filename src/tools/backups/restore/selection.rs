@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use base::record::{Db, Record};
-use client::loader::{Content, Destination};
+use client::loader::{Content, Destination, Parted};
 use data::{command::glob, rdb::Value, search::Definition, store::strong::Change};
 use log::Entry;
 use node::backup::{BackupReader, Piece};
@@ -211,10 +211,11 @@ impl Selection {
         visit: &mut Visit<'_>,
     ) -> Result<(), Failure> {
         let (wall_ms, mut assembler) = (now_ms(), KeyAssembler::new());
-        let mut pass = |from: Destination, record: Record<'_>, collection: Option<&Value>| {
+        let mut pass = |from: Destination, record: Record<'_>, collection: Option<Parted<'_>>| {
             let Some(route) = routes.iter().find(|route| route.from == from) else { return Ok(()) };
-            let has_fields =
-                collection.and_then(|value| value.ends_at_ms(None)).is_none_or(|end| end > wall_ms);
+            let has_fields = collection
+                .and_then(|value| value.last.ends_at_ms(None))
+                .is_none_or(|end| end > wall_ms);
             let state = if record.value.is_none() {
                 State::Tombstone
             } else if Some(record.version) <= backup.contents.flushed[record.db.index()] {
