@@ -295,6 +295,7 @@ impl Summary {
             let waits = matches!(
                 fault.kind,
                 FaultKind::BusyAgain { .. }
+                    | FaultKind::BadPage { .. }
                     | FaultKind::Clone { .. }
                     | FaultKind::Death { .. }
                     | FaultKind::FatalRequest { .. }

@@ -40,6 +40,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
         shrinker.drop_sessions();
         shrinker.consider(Case { roles: None, ..shrinker.best.clone() });
         shrinker.consider(Case { oversized: None, ..shrinker.best.clone() });
+        shrinker.drop_spilling();
         shrinker.drop_clients();
         shrinker.drop_faults();
         shrinker.reduce_following();
@@ -123,6 +124,21 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
             let mut case = self.best.clone();
             case.sessions.remove(session);
             self.consider(case);
+        }
+    }
+
+    /// Tries to turn spilling off, then to remove its ending, and then to turn it off at single nodes.
+    fn drop_spilling(&mut self) {
+        self.consider(Case { spill: None, ..self.best.clone() });
+        let mut case = self.best.clone();
+        case.spill.iter_mut().for_each(|spill| spill.ending = None);
+        self.consider(case);
+        for node in 0..self.best.config.nodes {
+            let mut case = self.best.clone();
+            if let Some(setup) = case.spill.as_mut().and_then(|spill| spill.nodes.get_mut(node)) {
+                *setup = None;
+                self.consider(case);
+            }
         }
     }
 

@@ -77,6 +77,12 @@ pub enum FaultKind {
         /// If true, the node is cut off from the others but still serves its clients. If false, it is killed.
         runs: bool,
     },
+    /// The next read of a node's scratch file fails. The process then exits, and is started when the fault ends.
+    BadPage {
+        node: usize,
+        /// If true, the read succeeds, but with one wrong bit.
+        is_flipped: bool,
+    },
     /// A bit of synced data flips. The node detects that at its next start.
     BitRot {
         node: usize,
@@ -370,6 +376,8 @@ macro_rules! classes {
 }
 
 classes! {
+    /// A read of the scratch file fails, or returns a flipped bit.
+    BadPage => "bad pages",
     /// A bit flips in data that was already fsynced. Or all nodes are killed, and bits flip at most of them.
     BitRot => "bits rotten",
     /// All machines lose power at the same time.
@@ -521,6 +529,7 @@ impl FaultKind {
         matches!(
             self,
             Self::Absence { runs: false, .. }
+                | Self::BadPage { .. }
                 | Self::Blackout
                 | Self::ColdRestart { .. }
                 | Self::DamagedFiles { .. }
@@ -563,6 +572,7 @@ impl FaultKind {
             | Self::SlowReader { .. } => Vec::new(),
             Self::DamagedFiles { only, .. } => only.iter_mut().collect(),
             Self::Absence { node, .. }
+            | Self::BadPage { node, .. }
             | Self::BitRot { node, .. }
             | Self::BrokenLinks { node }
             | Self::Busy { node }
@@ -609,6 +619,7 @@ impl FaultKind {
     pub const fn class(self) -> FaultClass {
         match self {
             Self::Absence { .. } => FaultClass::Absence,
+            Self::BadPage { .. } => FaultClass::BadPage,
             Self::BitRot { .. } | Self::DamagedFiles { .. } | Self::DamagedLogs { .. } => {
                 FaultClass::BitRot
             }
@@ -733,6 +744,7 @@ impl FaultKind {
     fn describe_machine(self) -> String {
         match self {
             Self::Absence { node, .. } => format!("n{node} is down for long"),
+            Self::BadPage { node, .. } => format!("the next page that n{node} reads is bad"),
             Self::BitRot { node, .. } => format!("a bit flips on the disk of n{node}"),
             Self::Blackout => "no node has power".to_owned(),
             Self::Busy { node } => format!("n{node} is busy"),

@@ -93,6 +93,9 @@ features! {
     SentinelPort => "sentinel-port", 20;
     /// Two to four shards, between which slots move. In half of the cases one shard just joins and leaves.
     Shards => "shards", 3;
+    /// Nodes that spill all, some or none of their values, to scratch files that may be slow or full. Often a backlog
+    /// of large collections follows, or a member that forgets `max-spill`.
+    Spill => "spill", 20;
     /// A standby that is promoted, or sometimes two. Half of the seeds that draw `following` have that.
     Standby => "standby", 0;
     /// STRONGDATABASES, with the value that the cluster already has.

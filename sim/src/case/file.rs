@@ -10,7 +10,7 @@ use super::{Case, Following, ToolFaultKind, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order in which a file lists them.
-const ORDER: [&str; 18] = [
+const ORDER: [&str; 19] = [
     "version",
     "why",
     "seed",
@@ -26,6 +26,7 @@ const ORDER: [&str; 18] = [
     "sessions",
     "roles",
     "oversized",
+    "spill",
     "shards",
     "following",
     "faults",
@@ -61,6 +62,9 @@ impl Case {
             return Err(format!(
                 "following needs {SLOTS} slots, one or two clusters on each side, and nodes that exist"
             ));
+        }
+        if case.spill.as_ref().is_some_and(|spill| !(16..=64 << 10).contains(&spill.page_size)) {
+            return Err("a page of the scratch file must have 16 to 65536 bytes".to_owned());
         }
         match case.unknown_nodes().first() {
             Some(node) => Err(format!("there is no node {node} among {}", case.config.nodes)),

@@ -19,9 +19,11 @@ pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
 pub use sessions::{Port, Roles, Session, Task};
 pub use shards::{MoveStep, OlderDisks, Severity, Shards};
+pub use spill::{Spill, SpillEnding, SpillingNode};
 use std::{fmt, ops::Range};
 pub use workload::{Dialect, Step, Then, Torn, Workload, value_of};
 
+pub mod backlog;
 mod bounds;
 mod config;
 mod draw;
@@ -41,6 +43,7 @@ mod sessions;
 mod shards;
 mod smaller;
 mod sound;
+mod spill;
 mod workload;
 
 /// The version of the format and meaning of cases. What a seed draws may change without a new
@@ -87,6 +90,9 @@ pub struct Case {
     /// Large writes into little room, at the end of the run. Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oversized: Option<Oversized>,
+    /// The nodes that spill. Event simulator only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spill: Option<Spill>,
     /// The clusters and the clients of a case with shards, which has no `workload`, `queues` or `pubsub`.
     /// Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -212,6 +218,7 @@ impl Case {
         self.like_redis = None;
         self.archive = None;
         self.oversized = None;
+        self.spill = None;
         self.sessions.clear();
         self.roles = None;
         self.workload.steps.retain(|step| !step.is_backup());
@@ -232,7 +239,7 @@ impl Case {
         let values = ops.map(|op| size(op) as u64).chain(queued.map(QueueOp::size));
         let values = values.chain(self.pubsub_ops().map(PubSubOp::size));
         let values = values.chain(self.search_ops().map(search::SearchOp::size));
-        let mut size = values.sum::<u64>();
+        let mut size = values.sum::<u64>() + backlog::size_in(&self.sessions);
         let (mut window, mut trip_ms) =
             (self.config.window_bytes as u64, 2 * self.config.slowest_ms());
         let limits = &self.config.limits;
@@ -355,6 +362,9 @@ impl fmt::Display for Case {
         }
         if let Some(Oversized { resource, room, bursts, .. }) = &self.oversized {
             writeln!(f, "  oversized {} bursts into {room} bytes of {resource:?}", bursts.len())?;
+        }
+        if let Some(spill) = &self.spill {
+            writeln!(f, "  spill     {spill}")?;
         }
         if faults.is_empty() {
             return write!(f, "  faults    none");

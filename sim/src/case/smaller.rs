@@ -31,6 +31,9 @@ impl Case {
         case.config.clock_offsets_ms.remove(gone);
         case.config.clock_rates_ppm.remove(gone);
         case.config.core.retain(|node| *node != gone);
+        if let Some(spill) = case.spill.as_mut().filter(|spill| gone < spill.nodes.len()) {
+            spill.nodes.remove(gone);
+        }
         case.config.restored.retain(|node| *node != gone);
         case.rename_nodes(|node| if node > gone { node - 1 } else { node });
         (case.config.core.len() > case.config.nodes / 2).then_some(case)

@@ -26,7 +26,7 @@ pub fn number(reply: &Reply) -> Option<u64> {
     (padding < text.len() && *text == element(number, padding)).then_some(number)
 }
 
-pub(super) fn several(bytes: &[u8], count: usize) -> Option<(Vec<Reply>, usize)> {
+pub fn several(bytes: &[u8], count: usize) -> Option<(Vec<Reply>, usize)> {
     let (mut replies, mut at) = (Vec::new(), 0);
     for _ in 0..count {
         let (reply, size) = one(&bytes[at..])?;

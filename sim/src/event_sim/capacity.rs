@@ -72,7 +72,7 @@ impl World<'_> {
     /// Fills or frees the disk of `node`, or with `whole_shard` those of all members of its cluster.
     pub(super) fn set_disk_low(&mut self, node: usize, whole_shard: bool, is_low: bool) {
         for id in if whole_shard { self.case.cluster_of(node) } else { node..node + 1 } {
-            self.hosts[id].is_disk_low = is_low;
+            self.hosts[id].low_disk.is_low = is_low;
             self.on_capacity_changed(id);
         }
     }
@@ -94,9 +94,9 @@ impl World<'_> {
             let caches = "0".parse().expect("it stands for all strong databases");
             node.set_settings(Settings { memory_max: bytes, policy, caches, ..*node.settings() });
         }
-        if host.is_low_disk_reported != host.is_disk_low {
-            host.is_low_disk_reported = host.is_disk_low;
-            let fullness = if host.is_disk_low { Fullness::Full } else { Fullness::Fine };
+        if host.low_disk.is_reported != host.low_disk.is_low {
+            host.low_disk.is_reported = host.low_disk.is_low;
+            let fullness = if host.low_disk.is_low { Fullness::Full } else { Fullness::Fine };
             let space = Space { fullness, bytes: None };
             node.handle_measured(now, Measured { space, ..Measured::default() });
         }

@@ -3,7 +3,7 @@
 //! A job takes some time and changes the disk when it completes, or only in part if the process ends first. The page
 //! cache survives the end of a process. In a power failure each unsynced sector is kept, lost or torn.
 
-use super::{World, host::Host, net::Event};
+use super::{World, bad_pages, host::Host, net::Event, scratch::serve};
 use crate::{
     case::Disks,
     case::{FaultClass, Port, Roles},
@@ -11,7 +11,7 @@ use crate::{
     node_config::{MASTER_NAME, member_config, port_of},
     trace::EventKind,
 };
-use base::{members::Members, record::Db};
+use base::{members::Members, protocol::Protocol, record::Db};
 use data::command::parameters::{Settings, Zone};
 use log::{
     Appender, Batch, CheckpointWriter, Chunk, Disk as _, DiskError, Entry, Extent, Home, Loss,
@@ -475,8 +475,11 @@ impl World<'_> {
         self.raft_log(id).forget_all();
     }
 
-    fn new_node(&self, id: usize, config: NodeConfig) -> Box<Node> {
+    fn new_node(&mut self, id: usize, config: NodeConfig) -> Box<Node> {
+        let can_spill = config.protocol >= Protocol(22);
         let mut node = Box::new(Node::new(config, self.now(id)));
+        let spill = &mut self.hosts[id].spill;
+        spill.file = if can_spill { spill.enable(&mut node) } else { None };
         let has_cluster_clients = self.case.shards.as_ref().is_some_and(|it| it.has_cluster_ports);
         if self.case.config.has_cluster_ports
             || has_cluster_clients
@@ -589,8 +592,10 @@ impl World<'_> {
         self.hosts[id].drive.medium.set_time(now.wall_ms);
         match self.hosts[id].drive.work(self.net.now_us) {
             Ok(batch) => {
-                if let (Some(batch), Some(node)) = (batch, self.hosts[id].node.as_mut()) {
-                    node.handle_durable(now, batch);
+                if let (Some(batch), Some(node)) = (batch, self.hosts[id].node.as_mut())
+                    && !serve(|| node.handle_durable(now, batch))
+                {
+                    return bad_pages::exit(self, id);
                 }
                 self.record(id, EventKind::DiskDone, 0, &[]);
                 self.turn(id);

@@ -6,15 +6,16 @@ use std::{
 };
 
 use super::{
-    World,
+    World, bad_pages,
     busy::Work,
     disk::Drive,
     dumps::{DumpFiles, PARTS_AT_STOP},
     net::{Call, Caller, EndId, Event, Net, Owner},
+    scratch::{Spilling, serve},
     stop::Phase,
 };
 use crate::{
-    case::Config,
+    case::{Case, Feature},
     node_config::EPOCH_MS,
     oracle::{Failure, Kind, silence::Hearing},
     trace::EventKind,
@@ -88,9 +89,8 @@ pub(super) struct Host {
     pub(super) drive: Drive,
     pub(super) hang: super::hangs::Hang,
     pub(super) memory_limit: MemoryLimit,
-    /// Whether the disk has only its reserve left, and whether the running node was told so.
-    pub(super) is_disk_low: bool,
-    pub(super) is_low_disk_reported: bool,
+    pub(super) low_disk: LowDisk,
+    pub(super) spill: Spilling,
     /// Number of disk requests so far. Like `crashes`, it is used to seed random numbers.
     pub(super) batches: u64,
     /// Links with bytes that the node did not want to read, and their ends.
@@ -119,6 +119,13 @@ pub(super) struct Host {
 struct Routes {
     members: Option<Members>,
     shards: BTreeMap<NodeId, MemberAddress>,
+}
+
+/// Whether the disk has only its reserve left, and whether the running node was told so.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LowDisk {
+    pub(super) is_low: bool,
+    pub(super) is_reported: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -150,8 +157,10 @@ impl Routes {
 }
 
 impl Host {
-    pub(super) fn new(config: &Config, id: usize) -> Self {
+    pub(super) fn new(case: &Case, id: usize) -> Self {
+        let config = &case.config;
         Self {
+            spill: Spilling::new(case, id),
             origin_us: config.clock_origins_ms.get(id).map_or(0, |origin_ms| origin_ms * 1000),
             rate_ppm: config.clock_rates_ppm[id],
             mono_rate_ppm: config.clock_rates_ppm[id]
@@ -254,7 +263,7 @@ impl World<'_> {
         host.timer_us = None;
         host.voted = false;
         host.fresh = true;
-        host.is_low_disk_reported = false;
+        host.low_disk.is_reported = false;
         let Some(members) = self.members_at_start(id) else { return };
         self.hosts[id].routes = Routes { members: Some(members.clone()), ..Routes::default() };
         let Some(mut node) = self.recover(id, members, disaster) else { return };
@@ -374,7 +383,9 @@ impl World<'_> {
             }
             let most = self.net.cut(end).map_or(READ_MAX, |chop| chop.read_max);
             let bytes = self.net.read(end, most.min(node.read_size_max(link)));
-            node.handle_bytes(now, link, &bytes);
+            if !serve(|| node.handle_bytes(now, link, &bytes)) {
+                return bad_pages::exit(self, id);
+            }
             if self.net.ends[end].unproved && node.takes_for_member(link) {
                 let detail = format!("n{id} took a link for a member's that did not prove it");
                 let failure = Failure::new(Kind::Safety, "access", &detail);
@@ -411,7 +422,9 @@ impl World<'_> {
         (self.hosts[id].timer_us, self.hosts[id].early_clock_us) = (None, None);
         let now = self.now(id);
         if let Some(node) = self.hosts[id].node.as_mut() {
-            node.handle_timeout(now);
+            if !serve(|| node.handle_timeout(now)) {
+                return bad_pages::exit(self, id);
+            }
             self.turn(id);
         }
     }
@@ -516,7 +529,10 @@ impl World<'_> {
         drive.at_once_us = at_once.then_some(self.net.now_us);
         let (net, dials) = (&mut self.net, Vec::new());
         let mut wires = Wires { links, freed, routes, net, dials, lowest: usize::MAX };
-        finish_turn(&mut node, now, &mut wires, drive);
+        if !serve(|| finish_turn(&mut node, now, &mut wires, drive)) {
+            self.hosts[id].node = Some(node);
+            return bad_pages::exit(self, id);
+        }
         let (dials, has_sent_to_peer) = (wires.dials, wires.lowest < self.case.config.nodes);
         self.use_disk(id);
         if let Host { dumps: Some(dumps), phase, .. } = &mut self.hosts[id] {
@@ -570,7 +586,9 @@ impl World<'_> {
         let host = &mut self.hosts[id];
         let write = host.drive.under_way().map(|batch| (host.incarnation, batch));
         let noticed = host.hang.check(self.net.now_us, write, &node);
-        self.note_claim(noticed);
+        let spilled = host.spill.on_turn(id, &node);
+        self.note_claim(noticed.and(spilled));
+        self.features.add_if(Feature::Spill, node.tables().cold_memory() > 0);
         if self.case.shards.is_some() {
             self.hosts[id].node = Some(node);
             self.pass_hooks(id);

@@ -48,7 +48,9 @@ mod absences;
 mod acl_files;
 mod advice;
 mod archives;
+mod backlog;
 mod backup;
+mod bad_pages;
 mod busy;
 mod capacity;
 mod claims;
@@ -83,6 +85,7 @@ mod redis_replica;
 mod refusals;
 mod restored;
 mod runaway;
+mod scratch;
 mod scrubbing;
 mod sessions;
 pub mod shards;
@@ -211,7 +214,7 @@ impl<'c> World<'c> {
         let mut world = Self {
             case,
             net: Net::new(case),
-            hosts: (0..config.nodes).map(|id| Host::new(config, id)).collect(),
+            hosts: (0..config.nodes).map(|id| Host::new(case, id)).collect(),
             sim_clients: (0..config.clients + PROBES * config.nodes).map(sim_client).collect(),
             membership: Membership::new(case),
             impostor: None,
@@ -309,6 +312,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_archives())
                 .and_then(|()| self.check_histories())
                 .and_then(|()| self.create_oversized_index())
+                .and_then(|()| ending::end_spilling(self))
                 .and_then(|()| self.write_oversized())
                 .and_then(|()| ending::end_settings(self))
                 .err(),

@@ -1,7 +1,7 @@
 //! The nemesis: starts faults at their time or at a hook, and ends them.
 
 use super::{
-    World, damaged_files, damaged_logs,
+    World, bad_pages, damaged_files, damaged_logs,
     ending::votes_everywhere,
     host::Host,
     net::{EndId, Event, Owner},
@@ -106,6 +106,9 @@ impl World<'_> {
     fn inject(&mut self, index: usize, kind: FaultKind) {
         match kind {
             FaultKind::Absence { node, runs: false } => self.go_down(node, true),
+            FaultKind::BadPage { node, is_flipped } => {
+                bad_pages::begin(self, node, is_flipped, index)
+            }
             FaultKind::BitRot { node, .. } => self.rot(node),
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.go_down(node, false)),
             FaultKind::BrokenLinks { node } => {
@@ -299,6 +302,7 @@ impl World<'_> {
             | FaultKind::PowerLoss { node }
             | FaultKind::Stop { node }
             | FaultKind::Wipe { node } => self.come_up(node),
+            FaultKind::BadPage { node, .. } => bad_pages::end(self, node, Some(index)),
             FaultKind::BitRot { node, is_scrubbed: true } => self.scrub(node),
             FaultKind::Blackout
             | FaultKind::DamagedFiles { only: None, .. }

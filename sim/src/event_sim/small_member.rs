@@ -3,6 +3,8 @@
 //! The member must stay while the cluster goes by its limit. It then misses writes, and returns too small for them,
 //! which must cost no key. After a flush it must catch up. `World::bounds` checks its memory after every turn.
 //! In between, other programs take its memory for a while, and the cache must neither grow nor shrink.
+//!
+//! With [`forget_spill`], all members have the same memory, and differ in `max-spill` instead.
 
 use base::protocol::Protocol;
 use data::{
@@ -19,7 +21,8 @@ use super::{
     net::{Owner, Segment},
 };
 use crate::{
-    case::{Burst, Grouping, LargeWrite},
+    case::{Burst, Grouping, LargeWrite, SpillingNode},
+    chance::Chance,
     dialect::bursts,
     oracle::{Failure, Kind},
 };
@@ -32,6 +35,9 @@ const VALUE_PART: u64 = 150;
 /// The least time between two measurements.
 const MEASURE_MS: u64 = 100;
 const DB: u8 = 9;
+/// With spilling: the memory that each process has left, and the part of its limit that a value has.
+const SPILLING_ROOM: u64 = 100_000;
+const SPILLED_VALUE_PART: u64 = 40;
 
 struct Run<'w, 'c> {
     world: &'w mut World<'c>,
@@ -108,6 +114,58 @@ pub(super) fn run(world: &mut World<'_>, choice: usize, limit: u64) -> Result<()
     })
 }
 
+/// Fills a cache beyond its memory. One member then starts without `max-spill`, which must cost no key, and later with
+/// less than the others have, by which all must go. Does nothing unless the cluster suits that.
+pub(super) fn forget_spill(world: &mut World<'_>) -> Result<(), Failure> {
+    if !is_possible(world) || !world.is_intact(0) {
+        return Ok(());
+    }
+    let members = Vec::from_iter(world.members().map(|(id, _)| id));
+    let held = |node: &Node| node.memory_held() + node.tables().cold_memory();
+    let limit = SPILLING_ROOM + 2 * world.members().map(|(_, it)| held(it)).max().unwrap_or(0);
+    let small = Chance::new(world.case.seed, "forgotten spill", 0).pick(&members);
+    let (small_limit, large_limit) = (limit, limit);
+    let run = &mut Run { world, members, small, small_limit, large_limit, left: u64::MAX };
+    let fill = |tag, count| {
+        let (write, grouping, size) =
+            (LargeWrite::Set, Grouping::Pipeline, limit / SPILLED_VALUE_PART);
+        bursts::encode(&Burst { node: 0, db: DB, write, grouping, size, count }, tag)
+    };
+    let data = |node: &Node| node.databases().resident_bytes().0;
+    let has_limit = |bytes: u64| move |node: &Node| node.settings().process_data_max > bytes;
+
+    run.members.clone().into_iter().for_each(|id| run.restart(id, Some(4 * limit)));
+    run.wait("go by its max-spill", |node| {
+        has_limit(4 * limit)(node) && node.raft_applied().is_some()
+    })?;
+    run.request(fill(0, SPILLED_VALUE_PART * 3 / 2), "is too small", |node| !node.is_too_small())?;
+    let Some(version) = run.others().map(|node| node.tables().version()).max() else {
+        return Ok(());
+    };
+    run.wait("catch up", |node| node.tables().version() >= version)?;
+    let keys = run.others().map(key_count).min().unwrap_or(0);
+    if run.others().any(|node| data(node) < limit) {
+        // Some writes have failed.
+        return Ok(());
+    }
+
+    run.restart(small, None);
+    let keeps_keys = |node: &Node| {
+        node.settings().spill_max == 0 || node.raft_applied().is_none() || key_count(node) >= keys
+    };
+    run.request(fill(1, 4), "evicts keys for a member without max-spill", keeps_keys)?;
+    run.wait("find itself too small", |node| node.settings().spill_max > 0 || node.is_too_small())?;
+    run.request(fill(2, 4), "evicts keys for a member without max-spill", keeps_keys)?;
+
+    run.restart(small, Some(2 * limit));
+    run.wait("catch up with max-spill", |node| {
+        node.tables().version() >= version && node.raft_applied().is_some() && !node.is_too_small()
+    })?;
+    run.wait("go by the smallest max-spill", |node| !has_limit(3 * limit)(node))?;
+    let fits = |node: &Node| !node.is_too_small() && data(node) <= 3 * limit;
+    run.request(fill(3, 2 * SPILLED_VALUE_PART), "exceeds the smallest max-spill", fits)
+}
+
 fn key_count(node: &Node) -> u64 {
     StrongDb::new(DB).map_or(0, |db| node.tables().keys.counts(db).keys)
 }
@@ -132,6 +190,16 @@ impl Run<'_, '_> {
         self.request(writes, "adds or evicts keys while other programs take memory", keeps_keys)?;
         self.left = u64::MAX;
         self.wait("notice that the other programs have gone", |node| node.growth_max().is_none())
+    }
+
+    /// Restarts a member under its limit, with this `max-spill`.
+    fn restart(&mut self, id: usize, size_max: Option<u64>) {
+        self.world.end_incarnation(id, true);
+        let host = &mut self.world.hosts[id];
+        host.memory_limit.of_replay = self.small_limit;
+        (host.spill.setup, host.spill.size_max) =
+            (size_max.map(|_| SpillingNode::default()), size_max);
+        self.world.start(id);
     }
 
     fn others(&self) -> impl Iterator<Item = &Node> {

@@ -1,6 +1,9 @@
 //! Turns panics into failures.
 
-use std::{cell::RefCell, panic::PanicHookInfo};
+use std::{
+    cell::RefCell,
+    panic::{PanicHookInfo, resume_unwind},
+};
 
 use super::failure::{Failure, Kind};
 
@@ -16,6 +19,12 @@ pub fn catch_panics() {
 /// Takes the last panic of this thread, after [`catch_panics`].
 pub fn take() -> Option<Failure> {
     PANIC.take()
+}
+
+/// Ends the running case with a failure, from a place that can't return one.
+pub fn abort(failure: Failure) -> ! {
+    PANIC.set(Some(failure));
+    resume_unwind(Box::new(()))
 }
 
 /// Converts a panic to a failure: a safety violation if the product panicked, and a harness failure if the simulator

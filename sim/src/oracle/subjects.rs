@@ -173,8 +173,8 @@ subjects! {
         "room",
         /// No node holds more data and buffers than its process may.
         "process memory",
-        /// A member with little memory, or beside other programs, makes no other evict keys, and catches up once the
-        /// data fit.
+        /// A member with little memory, beside other programs or without `max-spill` makes no other evict keys, and
+        /// catches up once the data fit. All members go by the smallest `max-spill`.
         "small member",
     }
     "Backups, following and standbys" {
@@ -214,6 +214,9 @@ subjects! {
         "limits",
         /// The tables in memory keep their invariants.
         "store",
+        /// A node that spills answers as one that does not, and exits at a bad page. It leaks no page. With a backlog,
+        /// its hot data, its readers, the wait of a turn and the reads of a checkpoint stay within bounds.
+        "spill",
         /// No node panics.
         "panic",
         /// No node loops while simulated time stands still.

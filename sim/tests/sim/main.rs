@@ -14,6 +14,7 @@ mod roles;
 mod search;
 mod shards;
 mod small_member;
+mod spill;
 mod standby;
 mod status;
 mod torn;

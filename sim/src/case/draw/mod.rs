@@ -42,6 +42,7 @@ mod sessions;
 mod shards;
 mod sizes;
 mod slow_reads;
+mod spill;
 mod standby;
 mod style;
 mod unrelated;
@@ -151,6 +152,9 @@ impl Case {
         case.like_redis = (may_differ && operations.is_none()).then_some(seed);
         sessions::limit_heartbeat(&mut case);
         sessions::limit_roles(&mut case);
+        if features.has(Feature::Spill) {
+            spill::add(&mut case, operations.is_some());
+        }
         case
     }
 
@@ -188,6 +192,7 @@ impl Case {
             sessions: Vec::new(),
             roles: None,
             oversized: None,
+            spill: None,
             shards: None,
             following: None,
             faults,

@@ -1,5 +1,7 @@
 //! Clients whose writes are as large as the memory limit or the free disk space.
 
+use base::limits::Limits;
+
 use crate::{
     case::{Burst, Case, Costly, Excess, Grouping, LargeWrite, Oversized, Resource},
     chance::Chance,
@@ -33,14 +35,18 @@ pub(super) fn add(case: &mut Case) {
     case.oversized = Some(if is_crowd { crowd(&mut chance, case, oversized) } else { oversized });
 }
 
-/// Returns many clients that each fit the memory of a process, but not together.
-fn crowd(chance: &mut Chance, case: &mut Case, oversized: Oversized) -> Oversized {
-    use LargeWrite::{Copy, Overwrite, Read, Set};
-    let limits = &mut case.config.limits;
+/// Scales down what the margin of a process must hold.
+pub(super) fn fit_small_process(limits: &mut Limits) {
     limits.entry_piece = PIECE;
     limits.entries_window = limits.entries_window.min(WINDOW_MAX);
     // As with the real limits, what is read from the disk for a member must fit the window.
     limits.log_read_size = limits.log_read_size.min(limits.entries_window as usize / 2);
+}
+
+/// Returns many clients that each fit the memory of a process, but not together.
+fn crowd(chance: &mut Chance, case: &mut Case, oversized: Oversized) -> Oversized {
+    use LargeWrite::{Copy, Overwrite, Read, Set};
+    fit_small_process(&mut case.config.limits);
     let (room, nodes) = (chance.between(60_000, 100_000), case.config.nodes as u64);
     let (first_node, is_spread) = (chance.below(nodes), chance.percent(50));
     let kinds: &[LargeWrite] =
