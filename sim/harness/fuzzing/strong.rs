@@ -28,7 +28,10 @@ use base::{
 use data::{
     acl::User,
     lua::Engine,
-    store::strong::{Change, Tables},
+    store::{
+        spill::{MemoryScratch, SpillFile, SpillSizes},
+        strong::{Change, Tables},
+    },
     tx::{Replies, Requests},
 };
 use log::Entry;
@@ -69,37 +72,56 @@ fn reads_back<T: PartialEq>(
     true
 }
 
-/// Checks that each request gets a reply, and that applying the changes gives a follower the leader's tables.
+/// Returns empty tables that spill every value that can be.
+fn cold_tables(seed: u64) -> Tables {
+    let sizes = SpillSizes { block_size: 16, page_size: 64, value_size_min: 16, ..SpillSizes::DEFAULT };
+    let mut tables = Tables::new(4, seed);
+    tables.spill_to(SpillFile::new(Arc::new(MemoryScratch::default()), sizes));
+    tables.set_hot_max(0);
+    tables
+}
+
+/// Checks that each request gets a reply, and that applying the changes gives a follower the leader's tables. One of
+/// the two spills.
 fn requests(bytes: &[u8]) -> bool {
     let decode =
         |bytes: &[u8]| Requests::decode(bytes, |rules| User::with_permissions(rules).map(Arc::new));
     let (Some(requests), mut again) = (decode(bytes), Vec::new()) else { return false };
     requests.encode(0, &mut again);
     assert_eq!(decode(&again).map(|again| again.len()), Some(requests.len()));
-    let ([mut leader, mut follower], mut replies) =
-        ([1, 2].map(|seed| Tables::new(4, seed)), Replies::default());
-    let changes = carry_out(&requests, (&mut leader, &mut Engine::new(&LIMITS)), &mut replies);
-    assert_eq!(replies.len(), requests.len());
-    assert!(follower.apply_all(&changes, |_, _| {}));
-    leader.check();
-    assert_eq!((follower.digest(), follower.version()), (leader.digest(), leader.version()));
+    for [mut leader, mut follower] in [[Tables::new(4, 1), cold_tables(2)], [cold_tables(1), Tables::new(4, 2)]] {
+        let mut replies = Replies::default();
+        let changes = carry_out(&requests, (&mut leader, &mut Engine::new(&LIMITS)), &mut replies);
+        assert_eq!(replies.len(), requests.len());
+        assert!(follower.apply_all(&changes, |_, _| {}));
+        leader.check();
+        follower.check();
+        assert_eq!((follower.digest(), follower.version()), (leader.digest(), leader.version()));
+    }
     true
 }
 
-/// Checks that all applied changes can be undone.
+/// Checks that all applied changes can be undone, with and without spilling.
 fn changes(bytes: &[u8]) -> bool {
     let mut again = Vec::new();
     Change::all(bytes).flatten().for_each(|change| change.encode(&mut again));
     assert!(Change::all(&again).eq(Change::all(bytes).filter(Option::is_some)));
-    let mut tables = Tables::new(4, 1);
+    let [hot, cold] = [Tables::new(4, 1), cold_tables(1)].map(|tables| apply_and_undo(tables, bytes));
+    assert_eq!(hot, cold);
+    hot.0
+}
+
+/// Returns whether the changes were read, and the digest after them.
+fn apply_and_undo(mut tables: Tables, bytes: &[u8]) -> (bool, u128) {
     tables.old_values.keeps_undo = true;
     let (before, digest) = (tables.savepoint(), tables.digest());
     let is_read = tables.apply_all(bytes, |_, _| {});
     tables.check();
+    let changed = tables.digest();
     tables.undo_to(before);
     tables.check();
     assert_eq!((tables.digest(), tables.keys.records().count()), (digest, 0));
-    is_read
+    (is_read, changed)
 }
 
 fn parts(bytes: &[u8]) -> bool {
