@@ -74,7 +74,8 @@ fn reads_back<T: PartialEq>(
 
 /// Returns empty tables that spill every value that can be.
 fn cold_tables(seed: u64) -> Tables {
-    let sizes = SpillSizes { block_size: 16, page_size: 64, value_size_min: 16, ..SpillSizes::DEFAULT };
+    let sizes =
+        SpillSizes { block_size: 16, page_size: 64, value_size_min: 16, ..SpillSizes::DEFAULT };
     let mut tables = Tables::new(4, seed);
     tables.spill_to(SpillFile::new(Arc::new(MemoryScratch::default()), sizes));
     tables.set_hot_max(0);
@@ -89,7 +90,9 @@ fn requests(bytes: &[u8]) -> bool {
     let (Some(requests), mut again) = (decode(bytes), Vec::new()) else { return false };
     requests.encode(0, &mut again);
     assert_eq!(decode(&again).map(|again| again.len()), Some(requests.len()));
-    for [mut leader, mut follower] in [[Tables::new(4, 1), cold_tables(2)], [cold_tables(1), Tables::new(4, 2)]] {
+    for [mut leader, mut follower] in
+        [[Tables::new(4, 1), cold_tables(2)], [cold_tables(1), Tables::new(4, 2)]]
+    {
         let mut replies = Replies::default();
         let changes = carry_out(&requests, (&mut leader, &mut Engine::new(&LIMITS)), &mut replies);
         assert_eq!(replies.len(), requests.len());
@@ -106,7 +109,8 @@ fn changes(bytes: &[u8]) -> bool {
     let mut again = Vec::new();
     Change::all(bytes).flatten().for_each(|change| change.encode(&mut again));
     assert!(Change::all(&again).eq(Change::all(bytes).filter(Option::is_some)));
-    let [hot, cold] = [Tables::new(4, 1), cold_tables(1)].map(|tables| apply_and_undo(tables, bytes));
+    let [hot, cold] =
+        [Tables::new(4, 1), cold_tables(1)].map(|tables| apply_and_undo(tables, bytes));
     assert_eq!(hot, cold);
     hot.0
 }

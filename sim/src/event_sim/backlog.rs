@@ -9,7 +9,7 @@ use base::{
 };
 use harness::cluster::{Cluster, Setup};
 use log::{Entry, Home, Mode};
-use node::Node;
+use node::{Node, Replaying};
 
 use super::{
     World, bad_pages,
@@ -205,7 +205,7 @@ impl Run<'_, '_> {
         host.spill.enable(&mut node);
         let mut most = 0;
         let replay = &mut |entry: Entry<'_>| {
-            node.recover(entry);
+            Replaying::new(&mut node, 0, now.wall_ms).take(entry);
             most = most.max(node.tables().hot_memory());
         };
         // Other oracles decide whether the disk may be damaged.

@@ -142,7 +142,7 @@ impl MemoryLimit {
     /// Passes an entry of its files to a starting node.
     pub(super) fn replay(self, node: &mut Node, now: Now, entry: log::Entry<'_>) {
         match self.of_replay {
-            0 => node.recover(entry),
+            0 if node.tables().spill_file().is_none() => node.recover(entry),
             limit => _ = node::Replaying::new(node, limit, now.wall_ms).take(entry),
         }
     }

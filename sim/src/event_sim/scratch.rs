@@ -19,8 +19,6 @@ use crate::{
 };
 
 pub(super) const ORACLE: &str = "spill";
-/// The `max-spill` of a node that spills by `hot_max`. It is so small that the oracles for full nodes hold as they are.
-const TOKEN_SIZE_MAX: u64 = 1;
 
 thread_local! {
     static CALLER: Cell<Caller> = const { Cell::new(Caller::Oracle) };
@@ -52,7 +50,8 @@ pub(super) struct Spilling {
     /// `None` if the node spills nothing.
     pub(super) setup: Option<SpillingNode>,
     page_size: usize,
-    /// If set, this is `max-spill`, and the node's limits decide what it spills.
+    /// If set, this is `max-spill`, and the node's limits decide what it spills. Otherwise its limits stay
+    /// those of a node that does not spill, so that the oracles for full nodes hold as they are.
     pub(super) size_max: Option<u64>,
     /// The file of the running node.
     pub(super) file: Option<Arc<SimScratch>>,
@@ -94,7 +93,7 @@ impl Spilling {
         };
         node.set_spill(SpillOptions {
             file: SpillFile::new(scratch.clone(), sizes),
-            size_max: self.size_max.unwrap_or(TOKEN_SIZE_MAX),
+            size_max: self.size_max.unwrap_or(0),
             hot_max: self.size_max.is_none().then_some(setup.hot_max),
         });
         Some(scratch)

@@ -6,7 +6,7 @@
 //!
 //! With [`forget_spill`], all members have the same memory, and differ in `max-spill` instead.
 
-use base::protocol::Protocol;
+use base::{protocol::Protocol, record::Version};
 use data::{
     command::{
         eviction::{Order, Policy},
@@ -114,17 +114,23 @@ pub(super) fn run(world: &mut World<'_>, choice: usize, limit: u64) -> Result<()
     })
 }
 
-/// Fills a cache beyond its memory. One member then starts without `max-spill`, which must cost no key, and later with
-/// less than the others have, by which all must go. Does nothing unless the cluster suits that.
+/// Fills a cache beyond its memory. Some members then start without `max-spill`, which must cost no key, and later
+/// with less than the others have, by which all must go. Does nothing unless the cluster suits that.
 pub(super) fn forget_spill(world: &mut World<'_>) -> Result<(), Failure> {
     if !is_possible(world) || !world.is_intact(0) {
         return Ok(());
     }
+    let mut chance = Chance::new(world.case.seed, "forgotten spill", 0);
     let members = Vec::from_iter(world.members().map(|(id, _)| id));
     let held = |node: &Node| node.memory_held() + node.tables().cold_memory();
     let limit = SPILLING_ROOM + 2 * world.members().map(|(_, it)| held(it)).max().unwrap_or(0);
-    let small = Chance::new(world.case.seed, "forgotten spill", 0).pick(&members);
-    let (small_limit, large_limit) = (limit, limit);
+    let (small, is_max_memory) = (chance.pick(&members), chance.percent(50));
+    // Under the limit of its process, a majority without the setting could not hold the data.
+    let are_all_but_one = is_max_memory && chance.percent(50);
+    let forgetful =
+        Vec::from_iter(members.iter().copied().filter(|id| (*id == small) != are_all_but_one));
+    let process_limit = if is_max_memory { LARGE_TIMES * LARGE_TIMES * limit } else { limit };
+    let (small_limit, large_limit) = (process_limit, process_limit);
     let run = &mut Run { world, members, small, small_limit, large_limit, left: u64::MAX };
     let fill = |tag, count| {
         let (write, grouping, size) =
@@ -132,38 +138,41 @@ pub(super) fn forget_spill(world: &mut World<'_>) -> Result<(), Failure> {
         bursts::encode(&Burst { node: 0, db: DB, write, grouping, size, count }, tag)
     };
     let data = |node: &Node| node.databases().resident_bytes().0;
-    let has_limit = |bytes: u64| move |node: &Node| node.settings().process_data_max > bytes;
-
-    run.members.clone().into_iter().for_each(|id| run.restart(id, Some(4 * limit)));
-    run.wait("go by its max-spill", |node| {
-        has_limit(4 * limit)(node) && node.raft_applied().is_some()
-    })?;
-    run.request(fill(0, SPILLED_VALUE_PART * 3 / 2), "is too small", |node| !node.is_too_small())?;
-    let Some(version) = run.others().map(|node| node.tables().version()).max() else {
-        return Ok(());
+    let goes_by = |spill: u64| {
+        move |node: &Node| (spill + 1..=spill + limit).contains(&node.settings().data_limit())
     };
-    run.wait("catch up", |node| node.tables().version() >= version)?;
+
+    for id in run.members.clone() {
+        run.world.hosts[id].memory_limit.bytes = if is_max_memory { limit } else { 0 };
+        run.restart(id, Some(4 * limit));
+    }
+    run.wait("go by its max-spill", goes_by(4 * limit))?;
+    run.wait("find a leader", |node| node.raft().leader().is_some())?;
+    run.request(fill(0, SPILLED_VALUE_PART * 3 / 2), "is too small", |node| !node.is_too_small())?;
+    let version = run.others().map(|node| node.tables().version()).max().unwrap_or(Version::NONE);
+    let is_current =
+        |node: &Node| node.raft_applied().is_some() && node.tables().version() >= version;
+    run.wait("catch up", is_current)?;
     let keys = run.others().map(key_count).min().unwrap_or(0);
-    if run.others().any(|node| data(node) < limit) {
+    if run.others().any(|node| data(node) < limit * 5 / 4) {
         // Some writes have failed.
         return Ok(());
     }
 
-    run.restart(small, None);
-    let keeps_keys = |node: &Node| {
-        node.settings().spill_max == 0 || node.raft_applied().is_none() || key_count(node) >= keys
-    };
+    forgetful.iter().for_each(|id| run.restart(*id, None));
+    let keeps_keys = |node: &Node| !is_current(node) || key_count(node) >= keys;
     run.request(fill(1, 4), "evicts keys for a member without max-spill", keeps_keys)?;
-    run.wait("find itself too small", |node| node.settings().spill_max > 0 || node.is_too_small())?;
+    run.wait("find a leader, or itself too small", |node| match node.settings().spill_max {
+        0 if !are_all_but_one => node.is_too_small(),
+        _ => node.raft().leader().is_some(),
+    })?;
     run.request(fill(2, 4), "evicts keys for a member without max-spill", keeps_keys)?;
 
-    run.restart(small, Some(2 * limit));
-    run.wait("catch up with max-spill", |node| {
-        node.tables().version() >= version && node.raft_applied().is_some() && !node.is_too_small()
-    })?;
-    run.wait("go by the smallest max-spill", |node| !has_limit(3 * limit)(node))?;
-    let fits = |node: &Node| !node.is_too_small() && data(node) <= 3 * limit;
-    run.request(fill(3, 2 * SPILLED_VALUE_PART), "exceeds the smallest max-spill", fits)
+    forgetful.iter().for_each(|id| run.restart(*id, Some(2 * limit)));
+    run.wait("catch up with max-spill", |node| is_current(node) && !node.is_too_small())?;
+    run.wait("go by the smallest max-spill", goes_by(2 * limit))?;
+    let fits = |node: &Node| !node.is_too_small() && data(node) <= 3 * limit + limit / 2;
+    run.request(fill(3, 3 * SPILLED_VALUE_PART), "exceeds the smallest max-spill", fits)
 }
 
 fn key_count(node: &Node) -> u64 {
