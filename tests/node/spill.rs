@@ -128,13 +128,13 @@ fn a_turn_starts_no_request_once_it_has_waited_for_the_file() {
             stage
                 .cluster
                 .node(leader)
-                .and_then(|node| node.tables().spill_file())
+                .and_then(|node| node.tables().spilling.file())
                 .expect("a file")
                 .waited_nanos()
         };
         let (node, now) = members.stage.cluster.drive(leader).expect("it is up");
         let (start, mut node) =
-            (node.tables().spill_file().expect("a file").waited_nanos(), node.clone());
+            (node.tables().spilling.file().expect("a file").waited_nanos(), node.clone());
         for key in 0..300 {
             let link = node::LinkId(1000 + key);
             node.handle_open(now, link, node::Origin::Accepted(node::Addresses::UNKNOWN));

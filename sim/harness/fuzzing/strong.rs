@@ -77,8 +77,8 @@ fn cold_tables(seed: u64) -> Tables {
     let sizes =
         SpillSizes { block_size: 16, page_size: 64, value_size_min: 16, ..SpillSizes::DEFAULT };
     let mut tables = Tables::new(4, seed);
-    tables.spill_to(SpillFile::new(Arc::new(MemoryScratch::default()), sizes));
-    tables.set_hot_max(0);
+    tables.spilling.start(SpillFile::new(Arc::new(MemoryScratch::default()), sizes), &tables.keys);
+    tables.spilling.set_hot_max(0);
     tables
 }
 

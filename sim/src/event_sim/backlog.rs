@@ -85,8 +85,8 @@ pub(super) fn run(world: &mut World<'_>) -> Result<(), Failure> {
 pub(super) fn check_pages(world: &mut World<'_>) -> Result<(), Failure> {
     let leak = |world: &World<'_>| {
         spilling_nodes(world).find_map(|(id, node, _)| {
-            let used = node.tables().spill_file()?.stats().used_bytes;
-            let needed = node.tables().referenced_page_bytes();
+            let used = node.tables().spilling.file()?.stats().used_bytes;
+            let needed = node.tables().spilling.referenced_page_bytes(&node.tables().keys);
             (used > needed).then(|| format!("n{id} keeps {used} B of pages, and needs {needed} B"))
         })
     };
@@ -237,11 +237,11 @@ impl Run<'_, '_> {
     /// Checks that a checkpoint reads each page at most twice on average.
     fn check_checkpoint(&mut self) -> Result<(), Failure> {
         let idle = spilling_nodes(self.world).filter(|(_, node, _)| !node.writes_checkpoint());
-        let Some((id, node, _)) = idle.max_by_key(|(_, node, _)| node.tables().cold_memory())
+        let Some((id, node, _)) = idle.max_by_key(|(_, node, _)| node.tables().keys.cold_memory())
         else {
             return Ok(());
         };
-        let used = node.tables().referenced_page_bytes();
+        let used = node.tables().spilling.referenced_page_bytes(&node.tables().keys);
         let Some(file) = self.world.hosts[id].spill.file.clone() else { return Ok(()) };
         let before = file.read_bytes();
         self.begin_checkpoint(id);

@@ -142,7 +142,7 @@ impl MemoryLimit {
     /// Passes an entry of its files to a starting node.
     pub(super) fn replay(self, node: &mut Node, now: Now, entry: log::Entry<'_>) {
         match self.of_replay {
-            0 if node.tables().spill_file().is_none() => node.recover(entry),
+            0 if node.tables().spilling.file().is_none() => node.recover(entry),
             limit => _ = node::Replaying::new(node, limit, now.wall_ms).take(entry),
         }
     }
@@ -588,7 +588,7 @@ impl World<'_> {
         let noticed = host.hang.check(self.net.now_us, write, &node);
         let spilled = host.spill.on_turn(id, &node);
         self.note_claim(noticed.and(spilled));
-        self.features.add_if(Feature::Spill, node.tables().cold_memory() > 0);
+        self.features.add_if(Feature::Spill, node.tables().keys.cold_memory() > 0);
         if self.case.shards.is_some() {
             self.hosts[id].node = Some(node);
             self.pass_hooks(id);

@@ -5,7 +5,6 @@
 
 use std::{
     cell::Cell,
-    io,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -151,11 +150,11 @@ impl SimScratch {
 }
 
 impl Scratch for SimScratch {
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, bytes: &[u8]) -> bool {
         self.bytes.write(offset, bytes)
     }
 
-    fn read(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> Result<(), String> {
         self.bytes.read(offset, bytes)?;
         if CALLER.get() == Caller::Oracle {
             return Ok(());
@@ -166,7 +165,7 @@ impl Scratch for SimScratch {
         state.read_bytes += bytes.len() as u64;
         state.has_given_bad_page |= state.next_read.is_some();
         match state.next_read.take() {
-            Some(BadRead::Fails) => return Err(io::Error::other("injected")),
+            Some(BadRead::Fails) => return Err("injected".to_owned()),
             Some(BadRead::Flips(bit)) => bytes[bit / 8 % bytes.len()] ^= 1 << (bit % 8),
             None => {}
         }

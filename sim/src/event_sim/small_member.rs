@@ -122,7 +122,7 @@ pub(super) fn forget_spill(world: &mut World<'_>) -> Result<(), Failure> {
     }
     let mut chance = Chance::new(world.case.seed, "forgotten spill", 0);
     let members = Vec::from_iter(world.members().map(|(id, _)| id));
-    let held = |node: &Node| node.memory_held() + node.tables().cold_memory();
+    let held = |node: &Node| node.memory_held() + node.tables().keys.cold_memory();
     let limit = SPILLING_ROOM + 2 * world.members().map(|(_, it)| held(it)).max().unwrap_or(0);
     let (small, is_max_memory) = (chance.pick(&members), chance.percent(50));
     // Under the limit of its process, a majority without the setting could not hold the data.

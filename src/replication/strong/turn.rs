@@ -97,13 +97,13 @@ pub(crate) struct WaitBudget(Option<u64>);
 impl WaitBudget {
     #[inline]
     pub(crate) fn new(tables: &Tables) -> Self {
-        Self(tables.spill_file().map(|file| file.waited_nanos() + WAIT_MAX_NANOS))
+        Self(tables.spilling.file().map(|file| file.waited_nanos() + WAIT_MAX_NANOS))
     }
 
     #[inline]
     pub(crate) fn is_spent(self, tables: &Tables) -> bool {
         self.0.is_some_and(|end| {
-            tables.spill_file().is_some_and(|file| file.waited_nanos() >= end)
+            tables.spilling.file().is_some_and(|file| file.waited_nanos() >= end)
                 && !planted(Mutant::ReadsAreFree)
         })
     }

@@ -41,11 +41,11 @@ impl Spilling {
         if !self.has_begun && tables.keys.totals().stored_bytes > memory_max {
             self.has_begun = true;
             if let Ok(file) = os::temporary_spill_file(folder) {
-                tables.spill_to(file);
+                tables.spilling.start(file, &tables.keys);
             }
         }
         if self.has_begun {
-            tables.set_hot_max(memory_max);
+            tables.spilling.set_hot_max(memory_max);
             tables.balance();
         }
     }

@@ -166,7 +166,7 @@ impl Slices {
 
     /// Appends the next slice, of about `size` bytes, or fewer if the scratch file is slow (D7).
     pub(crate) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
-        if self.large.is_some() || tables.cold_memory() == 0 {
+        if self.large.is_some() || tables.keys.cold_memory() == 0 {
             return self.write_step(tables, size, out);
         }
         let (waits, end) = (WaitBudget::new(tables), out.len() + size);

@@ -17,9 +17,9 @@ const SLOW_PERCENT: u64 = 50;
 
 /// Returns the figures for the status page, or `None` if this node does not spill.
 pub(super) fn report(node: &Node) -> Option<page::Spill> {
-    let stats = node.tables.spill_file()?.stats();
+    let stats = node.tables.spilling.file()?.stats();
     Some(page::Spill {
-        cold_bytes: node.tables.cold_memory(),
+        cold_bytes: node.tables.keys.cold_memory(),
         limit_bytes: node.settings().spill_max,
         file_bytes: stats.used_bytes,
         reads: stats.reads,
@@ -50,7 +50,7 @@ pub(super) fn problems(node: &Node) -> [Option<(Kind, Advice)>; 3] {
 }
 
 fn full_problem(node: &Node) -> Option<Advice> {
-    let stats = node.tables.spill_file()?.stats();
+    let stats = node.tables.spilling.file()?.stats();
     stats.is_full.then(|| {
         let text = format!(
             "the scratch file can't be written, so values stay in memory; it holds {}",

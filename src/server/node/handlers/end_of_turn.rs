@@ -69,7 +69,7 @@ impl Node {
         self.watch_state(now);
         self.deliver_answers(now);
         self.end_turn_of_clients(now);
-        if self.tables.spill_file().is_some() {
+        if self.tables.spilling.file().is_some() {
             spill::end_turn(self);
         }
         self.maybe_share_memory(now);

@@ -44,7 +44,7 @@ impl<'a> Replaying<'a> {
             if planted(Mutant::KeepsReplayedEntries) { u64::MAX } else { kept_in_replay(limit) };
         node.strong.set_allowance(Allowance { kept, ..Allowance::default() });
         let share = MemberLimits { process: limit, ..MemberLimits::default() }.share(0).total();
-        let hot_limit = node.tables.spill_file().map(|_| share);
+        let hot_limit = node.tables.spilling.file().map(|_| share);
         if hot_limit.is_some() {
             spill::set_hot_limit(node, share);
         }

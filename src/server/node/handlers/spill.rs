@@ -37,7 +37,7 @@ pub struct SpillOptions {
 impl Node {
     /// Turns spilling on. The driver calls this before anything is replayed. A later call keeps the first file.
     pub fn set_spill(&mut self, SpillOptions { file, size_max, hot_max }: SpillOptions) {
-        self.tables.spill_to(file);
+        self.tables.spilling.start(file, &self.tables.keys);
         (self.setup.settings.spill_max, self.capacity.spilling.forced_hot_max) =
             (size_max, hot_max);
         self.capacity.budget.set_spill_max(size_max);
@@ -59,7 +59,7 @@ fn hot_limit(node: &Node) -> u64 {
 pub(super) fn set_hot_limit(node: &mut Node, limit: u64) {
     let (size, spilling) = (wanted_hot_max(node, limit), &mut node.capacity.spilling);
     spilling.is_balancing |= spilling.hot_max.replace(size).is_none_or(|it| is_change(it, size));
-    node.tables.set_hot_max(size);
+    node.tables.spilling.set_hot_max(size);
 }
 
 /// Like [`set_hot_limit`], unless that would change little.
@@ -81,7 +81,7 @@ const fn is_change(before: u64, after: u64) -> bool {
 
 /// Handles a measurement, after which the tables try again to spill what they could not.
 pub(super) fn on_measured(node: &mut Node, now: Instant) {
-    if let Some(file) = node.tables.spill_file() {
+    if let Some(file) = node.tables.spilling.file() {
         node.capacity.spilling.waits.on_measured(now, file.waited_nanos());
         set_hot_limit(node, hot_limit(node));
     }
@@ -118,7 +118,7 @@ fn balance(node: &mut Node, limit: u64) {
 
 /// Passes a change of the limits on to the tables, and tells the budget how much of `max-spill` is of use.
 pub(super) fn follow_limits(node: &mut Node) {
-    if node.tables.spill_file().is_none() {
+    if node.tables.spilling.file().is_none() {
         return;
     }
     // Until the first measurement the system's limit is unknown, and that of the replay stays.

@@ -184,7 +184,7 @@ impl ScratchFile {
 }
 
 impl Scratch for ScratchFile {
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, bytes: &[u8]) -> bool {
         self.medium.iter().for_each(|medium| medium.on_written(offset, bytes.len()));
         let written = self.timed(|| self.try_write(offset, bytes));
         if let Err(error) = &written
@@ -193,13 +193,13 @@ impl Scratch for ScratchFile {
             let folder = self.shared.folder.display();
             warn!("can't write the scratch file in {folder}, so values stay in memory: {error}");
         }
-        written
+        written.is_ok()
     }
 
-    fn read(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> Result<(), String> {
         self.timed(|| {
             self.medium.iter().for_each(|medium| medium.wait_for(offset, bytes.len()));
-            self.shared.file.read_exact_at(bytes, offset)
+            self.shared.file.read_exact_at(bytes, offset).map_err(|error| error.to_string())
         })
     }
 
@@ -274,7 +274,7 @@ mod tests {
         let mut scratch = ScratchFile::create(folder.path()).unwrap();
         scratch.reserve(2 * MIB as u64).unwrap();
         for number in 0..40 {
-            scratch.write(u64::from(number) * MIB as u64, &vec![number; MIB]).unwrap();
+            assert!(scratch.write(u64::from(number) * MIB as u64, &vec![number; MIB]));
             assert!(scratch.shared.lock().unsynced <= UNSYNCED_MAX);
         }
         let mut bytes = [0; 2];
