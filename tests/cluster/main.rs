@@ -70,8 +70,6 @@ mod shorter;
 #[path = "../support/skip.rs"]
 mod skip;
 mod slow;
-#[cfg(target_os = "linux")]
-mod spill;
 mod staging;
 mod stop;
 mod strong;

@@ -23,6 +23,8 @@ mod retention;
 pub(crate) mod s3_archive;
 mod s3_providers;
 mod several_standbys;
+#[cfg(target_os = "linux")]
+mod spill;
 pub(crate) mod standby;
 mod starts;
 mod undo;

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use base::record::{Db, Record};
 use client::loader::{Content, Destination, Parted};
-use data::{command::glob, rdb::Value, search::Definition, store::strong::Change};
+use data::{command::glob, search::Definition, store::strong::Change};
 use log::Entry;
 use node::backup::{BackupReader, Piece};
 use tool::{Failure, Progress, output::now_ms};

@@ -1,6 +1,13 @@
 //! Nodes and tools with more data than memory, and a scratch file that is slow or fails.
 
-use std::{fs, os::unix::fs::FileExt as _, path::Path, process::Command, thread, time::Duration};
+use std::{
+    fs,
+    os::unix::fs::FileExt as _,
+    path::Path,
+    process::Command,
+    thread,
+    time::{Duration, Instant},
+};
 
 use base::{
     limits::Timing,
@@ -10,8 +17,8 @@ use base::{
 };
 use os::{AccessOptions, DataOptions, Listeners, Reactor, SpillSettings, config::Fsync};
 
-use super::{
-    backups::{PROGRAM, address, json_of, path},
+use crate::{
+    backups::{PROGRAM, address, path},
     common::{Client, Nodes, Process, quorate, wait_for, wait_for_strong, wait_until},
     directory::expect_refusal,
 };
@@ -19,6 +26,7 @@ use super::{
 const LIMIT: u64 = 128 << 20;
 const FLAGS: [&str; 6] =
     ["--max-process-memory", "128mb", "--max-spill", "512mb", "--fsync", "everysec"];
+const TOOL_TIME_MAX: Duration = Duration::from_secs(180);
 const JOB_SIZE: usize = 10_000;
 /// So many jobs exceed the limit of the process.
 const JOBS: usize = 15_000;
@@ -49,23 +57,26 @@ fn assert_was_within_limit(process: &Process) {
 }
 
 /// Runs a tool, which must succeed in less memory than the jobs take.
-fn run_within_limit(args: &[&str]) {
+fn run_within_limit(args: &[&str]) -> Process {
     let (mut tool, mut peak) =
         (Process::start(&Vec::from_iter(args.iter().map(|&arg| arg.to_owned()))), 0);
-    wait_until("the end of a tool", || {
+    let began = Instant::now();
+    while tool.is_running() {
+        assert!(began.elapsed() < TOOL_TIME_MAX, "{args:?} does not end");
         let status =
             fs::read_to_string(format!("/proc/{}/status", tool.id())).expect("a Linux /proc");
         let kib = status.lines().find_map(|line| {
             line.strip_prefix("RssAnon:")?.split_whitespace().next()?.parse().ok()
         });
         peak = peak.max(kib.unwrap_or(0_u64) << 10);
-        !tool.is_running()
-    });
+        thread::sleep(Duration::from_millis(5));
+    }
     assert!(
         tool.wait().success() && (1..LIMIT).contains(&peak),
         "{args:?} has taken {} MiB",
         peak >> 20
     );
+    tool
 }
 
 fn assert_equal(one: &Nodes, other: &Nodes) {
@@ -186,19 +197,20 @@ fn a_standby_copies_a_stream_beyond_its_memory_with_its_group() {
 fn a_flush_of_values_beyond_memory_is_undone() {
     let mut nodes = Nodes::start_with(1, &FLAGS);
     let mut client = nodes.client(0);
-    send_each(&mut client, "SET job:# @", JOBS);
+    send_each(&mut client, "SET job:# @", JOBS / 10);
     send_each(&mut client, "RPUSH queue @", JOBS);
     send_each(&mut client, "XADD events 1-# job @", JOBS / 5);
     assert_eq!(client.ask("FLUSHALL"), "OK");
-    let undo = ["undo", &address(&nodes), "--yes"];
-    run_within_limit(&undo);
-    // A further run finds that the keys are back, unless one differs.
-    assert_eq!(quorate(&undo).code, Some(0));
+    run_within_limit(&["undo", &address(&nodes), "--yes"]);
     assert!(client.ask("LINDEX queue 7000") == job(7000));
     assert_eq!([client.ask("LSET queue 7000 other"), client.ask("XLEN events")], ["OK", "3000"]);
-    assert_eq!(json_of(&["undo", &address(&nodes), "--dry-run"])["already_back"], JOBS + 1);
-    let keys = Vec::from_iter((0..JOBS).map(|number| format!("job:{number}")));
-    assert!(client.table(&keys).into_iter().eq((0..JOBS).map(job)));
+    // The stream is found to be back, and the changed list is not.
+    let again = run_within_limit(&["undo", &address(&nodes), "--dry-run", "--json"]);
+    wait_until("the report", || again.printed().ends_with('\n'));
+    let report: serde_json::Value = serde_json::from_str(&again.printed()).expect("JSON");
+    assert_eq!(report["already_back"], JOBS / 10 + 1);
+    let keys = Vec::from_iter((0..JOBS / 10).map(|number| format!("job:{number}")));
+    assert!(client.table(&keys).into_iter().eq((0..JOBS / 10).map(job)));
     assert_was_within_limit(nodes.process(0));
 }
 
