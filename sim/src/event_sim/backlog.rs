@@ -36,13 +36,17 @@ const SELECT: &str = "SELECT 9";
 const ELEMENTS: u64 = 120;
 const ELEMENTS_AT_ONCE: u64 = 20;
 /// The bytes of the elements of one shape. Of all seven, a node may keep as much as three in memory, for stubs,
-/// branches and the ends of collections. A reader must hold less than one.
+/// branches and the ends of collections. A reader may hold one.
 const SHAPE_SIZE: u64 = ELEMENTS * ELEMENT_SIZE as u64;
 /// Number of rounds with a fault, and of the edits or reads in one.
 const ROUNDS: u64 = 5;
 const COMMANDS: usize = 6;
 /// A turn starts no further request once its reads have taken this long (D7).
 const TURN_US: u64 = 5000;
+/// The smallest slice of a checkpoint that has several leaves.
+const SLICE_SIZE_MIN: usize = 32 << 10;
+/// The errors that the commands can earn. Any other means that the cluster has not served them.
+const ERRORS: [&str; 5] = ["ERR The ID", "ERR index", "ERR no such key", "OOM", "WRONGTYPE"];
 /// How often a step may take the time in which the cluster must settle.
 const PATIENCE: u64 = 3;
 
@@ -156,8 +160,6 @@ impl Run<'_, '_> {
         }
         self.write(&[format!("SET {TAG}round 0")])?;
         let hot_maxes = self.hot_maxes();
-        let readers = spilling_nodes(self.world).map(|(_, it, _)| it.tables().keys.reader_peak());
-        let reader_max = readers.max().unwrap_or(0) as u64;
         for first in (0..ELEMENTS).step_by(ELEMENTS_AT_ONCE as usize) {
             for shape in Shape::ALL {
                 self.write(&shape.fill(first..first + ELEMENTS_AT_ONCE))?;
@@ -174,11 +176,7 @@ impl Run<'_, '_> {
             )?;
         }
         self.check_turns()?;
-        self.read(&[format!("LPOS {} none", Shape::List.key(0))])?;
-        for (id, node, _) in spilling_nodes(self.world) {
-            let (peak, most) = (node.tables().keys.reader_peak() as u64, SHAPE_SIZE * 3 / 4);
-            at_most(peak, reader_max.max(most), &format!("bytes that a reader of n{id} has held"))?;
-        }
+        self.check_readers()?;
         self.check_checkpoint()?;
         (1..=ROUNDS).try_for_each(|round| self.round(round))?;
         self.write(&["FLUSHDB".to_owned()])
@@ -234,8 +232,28 @@ impl Run<'_, '_> {
         Ok(())
     }
 
+    /// Doubles the list, and checks that a search through it does not keep what it has passed.
+    fn check_readers(&mut self) -> Result<(), Stop> {
+        for first in (ELEMENTS..2 * ELEMENTS).step_by(ELEMENTS_AT_ONCE as usize) {
+            self.write(&Shape::List.fill(first..first + ELEMENTS_AT_ONCE))?;
+        }
+        let peak = |node: &Node| node.tables().keys.reader_peak() as u64;
+        let before = spilling_nodes(self.world).map(|(_, node, _)| peak(node)).max().unwrap_or(0);
+        let list = Shape::List.key(0);
+        self.read(&[format!("LPOS {list} none")])?;
+        self.write(&[format!("LREM {list} 0 none")])?;
+        for (id, node, _) in spilling_nodes(self.world) {
+            at_most(peak(node), before.max(SHAPE_SIZE), &format!("bytes in a reader of n{id}"))?;
+        }
+        Ok(())
+    }
+
     /// Checks that a checkpoint reads each page at most twice on average.
     fn check_checkpoint(&mut self) -> Result<(), Failure> {
+        // Each smaller slice would read its leaf again, because the simulated nodes cache no page of that size.
+        if self.world.case.config.limits.checkpoint_slice < SLICE_SIZE_MIN {
+            return Ok(());
+        }
         let idle = spilling_nodes(self.world).filter(|(_, node, _)| !node.writes_checkpoint());
         let Some((id, node, _)) = idle.max_by_key(|(_, node, _)| node.tables().keys.cold_memory())
         else {
@@ -398,9 +416,7 @@ impl Run<'_, '_> {
         }
         world.net.close(end);
         let is_served = |reply: &Reply| match reply {
-            Reply::Error(error) => {
-                ["ERR no such key", "ERR index", "OOM"].iter().any(|it| error.starts_with(it))
-            }
+            Reply::Error(error) => ERRORS.iter().any(|it| error.starts_with(it)),
             _ => true,
         };
         Ok(replies.filter(|all| all.iter().all(is_served)).map(|mut all| all.split_off(1)))

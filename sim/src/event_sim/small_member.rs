@@ -38,6 +38,8 @@ const DB: u8 = 9;
 /// With spilling: the memory that each process has left, and the part of its limit that a value has.
 const SPILLING_ROOM: u64 = 100_000;
 const SPILLED_VALUE_PART: u64 = 40;
+/// The [`Settings::memory_excess`] with spilling.
+const EXCESS: u64 = 1024;
 
 struct Run<'w, 'c> {
     world: &'w mut World<'c>,
@@ -148,6 +150,10 @@ pub(super) fn forget_spill(world: &mut World<'_>) -> Result<(), Failure> {
     }
     run.wait("go by its max-spill", goes_by(4 * limit))?;
     run.wait("find a leader", |node| node.raft().leader().is_some())?;
+    if !is_max_memory {
+        // With these data on its disk, the member could not start without the setting.
+        run.world.end_incarnation(small, true);
+    }
     run.request(fill(0, SPILLED_VALUE_PART * 3 / 2), "is too small", |node| !node.is_too_small())?;
     let version = run.others().map(|node| node.tables().version()).max().unwrap_or(Version::NONE);
     let is_current =
@@ -156,6 +162,7 @@ pub(super) fn forget_spill(world: &mut World<'_>) -> Result<(), Failure> {
     let keys = run.others().map(key_count).min().unwrap_or(0);
     if run.others().any(|node| data(node) < limit * 5 / 4) {
         // Some writes have failed.
+        run.restart(small, Some(4 * limit));
         return Ok(());
     }
 
@@ -209,6 +216,9 @@ impl Run<'_, '_> {
         (host.spill.setup, host.spill.size_max) =
             (size_max.map(|_| SpillingNode::default()), size_max);
         self.world.start(id);
+        if let Some(node) = &mut self.world.hosts[id].node {
+            node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });
+        }
     }
 
     fn others(&self) -> impl Iterator<Item = &Node> {

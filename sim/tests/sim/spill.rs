@@ -16,7 +16,7 @@ fn assert_found(ending: SpillEnding, bugs: &[(Mutant, &str)]) {
     let has_it = |case: &Case| case.spill.as_ref().is_some_and(|it| it.ending == Some(ending));
     let cases = (0..).map(|seed| Case::draw_with(seed, options)).filter(has_it);
     let cases = Vec::from_iter(cases.take(CASES));
-    let failure = |case, mutant| {
+    let failure = |case: &Case, mutant| {
         plant(mutant);
         let failure = run_case(case, Simulator::Event, false).failure;
         plant(None);
