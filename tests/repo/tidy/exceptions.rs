@@ -13,7 +13,6 @@ pub(super) const MANY_METHODS: &[(&str, usize)] = &[
     ("sim/src/event_sim: World", 343),
     ("src/redis/data/tx/access: Tx", 136),
     ("src/redis/data/tx/requests: Requests", 53),
-    ("src/redis/store/strong/keys: Keys", 51),
     ("src/replication/cluster/cluster: Cluster", 107),
     ("src/replication/leaderless/quorum: Quorum", 61),
     ("src/replication/leaderless/replica: Replica", 89),

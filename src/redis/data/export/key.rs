@@ -11,11 +11,16 @@ use crate::{
         file,
         output::{Output, string},
     },
-    store::strong::{Collection, Kind, WholeKey},
+    store::{
+        sequence::Sequence,
+        strong::{Collection, Kind, WholeKey},
+    },
 };
 
-/// Maximum number of elements in one step.
+/// Maximum number of elements in one step. It has fewer if they would take more than `RUN_SIZE` bytes on average,
+/// because cold ones are read again for each slice.
 const RUN: usize = 128;
+const RUN_SIZE: usize = 128 * 1024;
 /// The work of a step besides its output, in bytes that could be written in that time.
 const STEP_COST: usize = 64;
 /// The work of a step that only counts, in the same unit.
@@ -101,8 +106,9 @@ impl KeyCursor {
             (self.step, self.has_begun) = (None, size > 0);
             return size + STEP_COST;
         }
-        let mut cost = 0;
+        let (mut cost, start) = (0, borrowed_size(key));
         while cost < size
+            && borrowed_size(key) - start <= size.max(RUN_SIZE)
             && let Some(step) = self.step
         {
             let (skipped, end) = (self.written, self.written.saturating_add(size - cost));
@@ -112,8 +118,21 @@ impl KeyCursor {
             cost += window.at.min(end) - skipped + step.cost();
             (self.step, self.written) = if window.at > end { (self.step, end) } else { (next, 0) };
         }
-        cost
+        cost.max(borrowed_size(key) - start)
     }
+}
+
+/// Returns the bytes of cold leaves that have been read for a key, and are still in memory.
+const fn borrowed_size(key: WholeKey<'_>) -> usize {
+    match key.collection {
+        Some(Collection { elements: Sequence::Tree(_, reader), .. }) => reader.size(),
+        Some(_) | None => 0,
+    }
+}
+
+/// Returns the number of elements in one step.
+fn run_len(elements: Sequence<'_>) -> usize {
+    (RUN_SIZE * elements.len() / elements.size().max(1)).clamp(1, RUN)
 }
 
 impl Step {
@@ -152,11 +171,11 @@ impl Step {
                 begin(key, Encoding::of_hash(dialect, earliest_ms), count, out)
             }
             Self::CountFields { rank, mut count, earliest_ms } => {
-                let fields =
-                    hashes::fields_in(collection, rank..rank + RUN).inspect(|_| count += 1);
+                let fields = hashes::fields_in(collection, rank..rank + run_len(elements))
+                    .inspect(|_| count += 1);
                 let earliest_ms =
                     fields.filter_map(|field| field.expires_at_ms).chain(earliest_ms).min();
-                Some(Self::CountFields { rank: rank + RUN, count, earliest_ms })
+                Some(Self::CountFields { rank: rank + run_len(elements), count, earliest_ms })
             }
             Self::CountNodes { done, count } => match streams::node_len(elements, done) {
                 0 => begin(key, Encoding::Stream, count, out),
@@ -164,7 +183,8 @@ impl Step {
             },
             Self::Elements { rank, encoding } => {
                 let len = write_run(collection, rank, encoding, out);
-                (rank + RUN < len).then_some(Self::Elements { rank: rank + RUN, encoding })
+                (rank + run_len(elements) < len)
+                    .then_some(Self::Elements { rank: rank + run_len(elements), encoding })
             }
             Self::Stream(step) => step.write(elements, out).map(Self::Stream),
         }
@@ -201,14 +221,14 @@ fn begin(
     Some(next)
 }
 
-/// Writes the [`RUN`] elements from `rank` on. Returns the rank at which the collection ends.
+/// Writes the elements of one step from `rank` on. Returns the rank at which the collection ends.
 fn write_run(
     collection: Collection<'_>,
     rank: usize,
     encoding: Encoding,
     out: &mut impl Output,
 ) -> usize {
-    let ranks = rank..rank + RUN;
+    let ranks = rank..rank + run_len(collection.elements);
     match encoding {
         Encoding::SortedSet => {
             let members = sorted_sets::members_in(collection, ranks);

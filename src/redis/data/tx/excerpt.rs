@@ -20,6 +20,9 @@ use base::{
     proto::{Style, reply::ReplyWriter},
 };
 
+/// A slice ends early once it has read this many bytes of cold leaves. HKEYS writes little of what it reads.
+const BORROWED_MAX: usize = 1 << 20;
+
 /// A command's function for writing elements, which calls [`Slice::each`].
 pub(crate) type Show = for<'a> fn(Collection<'a>, &mut Slice<'a, '_, '_>);
 
@@ -44,6 +47,8 @@ pub(crate) struct Slice<'a, 'r, 'out> {
     reply: &'r mut ReplyWriter<'out>,
     /// The slice ends when the reply has reached this size.
     end: usize,
+    /// The reader of this slice alone, and the size of the reply before it. `None` if it must have all elements.
+    own_reader: Option<(&'a Reader, usize)>,
 }
 
 impl Hash for Excerpt {
@@ -56,6 +61,9 @@ impl<'a> Slice<'a, '_, '_> {
     #[inline(always)]
     pub(crate) fn each(&mut self, mut write: impl FnMut(&'a [u8], &mut ReplyWriter<'_>)) {
         while self.reply.size() < self.end
+            && self.own_reader.is_none_or(|(reader, start)| {
+                reader.size() < BORROWED_MAX || self.reply.size() == start
+            })
             && let Some(element) =
                 if self.is_reverse { self.left.next_back() } else { self.left.next() }
         {
@@ -125,9 +133,13 @@ fn write(
     show: Show,
     (reply, end): (&mut ReplyWriter<'_>, usize),
 ) {
-    let slice =
-        &mut Slice { left: held.elements.range(left.clone()), is_reverse: *is_reverse, reply, end };
+    let own_reader = match held.elements {
+        Sequence::Tree(_, reader) if end < usize::MAX => Some((reader, reply.size())),
+        Sequence::Packed(_) | Sequence::Tree(..) => None,
+    };
+    let (elements, is_reverse) = (held.elements.range(left.clone()), *is_reverse);
+    let slice = &mut Slice { left: elements, is_reverse, reply, end, own_reader };
     show(held, slice);
     let len = slice.left.len();
-    *left = if *is_reverse { left.start..left.start + len } else { left.end - len..left.end };
+    *left = if is_reverse { left.start..left.start + len } else { left.end - len..left.end };
 }

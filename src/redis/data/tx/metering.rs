@@ -2,7 +2,7 @@
 //! their changes. A command itself charges only for what is out of proportion to those.
 //!
 //! A command that adds no data is not charged for its arguments, nor for changes that free memory. So deletions work
-//! however little memory is left.
+//! however little memory is left. The deletion of a cold value frees none, and is charged its few bytes.
 
 use super::access::Tx;
 use crate::command::{CommandError, Spec, spec::Function};
@@ -51,6 +51,7 @@ pub(super) fn call_nested<'r>(
 ) -> Result<(), CommandError<'r>> {
     let (size, logged) = (tx.meter.size(), tx.changes.len());
     let (memory, overhead) = (data_size(tx), tx.peek_tables().overhead());
+    let cold = tx.peek_tables().keys.cold_memory();
     charge_arguments(tx, called, args)?;
     reply.limit_memory(tx.meter.size_left());
     let outcome = tx.call((called, function), args, reply);
@@ -59,7 +60,10 @@ pub(super) fn call_nested<'r>(
         tx.meter.exceed(tx.meter.too_large());
     }
     let new_memory = data_size(tx);
-    if tx.changes.len() > logged && !(new_memory < memory && adds_no_data(called)) {
+    let is_free = || {
+        new_memory < memory && tx.peek_tables().keys.cold_memory() >= cold && adds_no_data(called)
+    };
+    if tx.changes.len() > logged && !is_free() {
         let growth = (new_memory + tx.peek_tables().overhead()).saturating_sub(memory + overhead);
         // The log entry doubles its capacity.
         tx.meter.allocate(2 * (tx.changes.len() - logged) + growth)?;

@@ -1,7 +1,7 @@
 //! Executes requests. Each takes effect completely or not at all: a request that exceeds a limit is undone.
 
 use super::{
-    access::{Before, Caller, Lookups, Mode, Nesting, RequestState, Stop, Tx},
+    access::{Before, Caller, Lookups, Mode, Nesting, RequestState, Stop, Tx, spilling},
     follow, follow_checks, functions,
     headroom::{Demand, EXCESS_IS_USED},
     judge::Judge,
@@ -172,7 +172,8 @@ impl Requests {
                 let is_overdue =
                     matches!(tx.meter.result(), Err(Exceeded::Killed | Exceeded::Time(_)));
                 replies.timing.was_stopped |= is_overdue || lua.has_timed_out();
-                if lua.is_busy() || tx.outcome.has_waited_enough() {
+                spilling::end_request(tx);
+                if lua.is_busy() {
                     tx.outcome.end_turn();
                 }
                 let counts =

@@ -143,7 +143,8 @@ impl MarkedPages {
         self.all.entry((stub.page, db)).or_insert_with(new).1 |= 1 << stub.index;
     }
 
-    /// Passes the next marked record to `show`, which returns its cost. Returns that and the cost of reading its page, or
+    /// Passes the next marked record to `show`, which returns its cost. Returns that and the cost of reading its page,
+    /// or
     /// `None` if no record is left.
     pub(super) fn take(
         &mut self,

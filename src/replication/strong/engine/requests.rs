@@ -67,10 +67,16 @@ impl Engine {
             }
             if own > 1 && (queued - own).is_multiple_of(PREFETCH_MAX) {
                 // Clients without pipelines have one request each, so their keys are loaded together.
-                let batches = self.sessions.queued_batches();
-                turn.tables.keys.prefetch(
-                    batches.map(|of| (of.requests.context.db, of.requests.likely_key(of.first))),
+                let (batches, keys) = (|| self.sessions.queued_batches(), &turn.tables.keys);
+                let hashed = keys.prefetch(
+                    batches().map(|of| (of.requests.context.db, of.requests.likely_key(of.first))),
                 );
+                if keys.cold_memory() > 0 {
+                    let reads = batches()
+                        .zip(hashed)
+                        .filter(|(of, _)| !of.requests.called(of.first).may_write);
+                    keys.hint(reads.map(|(of, key)| (of.requests.context.db, key)));
+                }
             }
             if own > 0
                 && let Some(client) = self.sessions.pop_queued()

@@ -33,7 +33,7 @@ mod publishing;
 mod records;
 mod request_state;
 mod shards;
-mod spilling;
+pub(super) mod spilling;
 
 pub(super) use caller::Caller;
 pub use options::{Mode, NodeInfo, Options};

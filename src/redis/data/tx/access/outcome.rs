@@ -1,17 +1,12 @@
 //! What the requests of a [`Tx`](super::Tx) add up to: the newest change that they have seen, their work, and counts.
 
 use crate::tx::waiters::Wait;
-use base::{
-    probe::{Mutant, planted},
-    record::Version,
-};
+use base::record::Version;
 
 /// The work limit of one turn: processing this many keys, or `TURN_BYTES` bytes, takes a few milliseconds. A request of
 /// a few bytes can cause that much work without it showing in the size of its reply or its changes.
 pub(super) const TURN_KEYS: usize = 75_000;
 const TURN_BYTES: usize = 32 * 1024 * 1024;
-/// A turn starts no more requests once it has waited this long for the scratch file (D7).
-const TURN_WAIT_NANOS: u64 = 5_000_000;
 
 /// The results of a `Tx`, apart from its replies and changes.
 #[derive(Debug, Default)]
@@ -70,11 +65,6 @@ impl Outcome {
     #[inline]
     pub(crate) const fn end_turn(&mut self) {
         self.charge(TURN_KEYS + 1, 0);
-    }
-
-    #[inline]
-    pub(in crate::tx) fn has_waited_enough(&self) -> bool {
-        self.waited_nanos > TURN_WAIT_NANOS && !planted(Mutant::ReadsAreFree)
     }
 
     /// Whether the requests have done enough work for one turn.

@@ -13,6 +13,8 @@ use base::{
     proto::{Args, reply::ReplyWriter},
 };
 
+/// A batch runs no more requests once it has waited this long for the file (D7).
+const TURN_WAIT_NANOS: u64 = 5_000_000;
 const NANOS_PER_MS: u64 = 1_000_000;
 
 /// Calls `function`. If its reader unwinds, the request has exceeded its meter, and will be undone (D6). That is
@@ -43,10 +45,17 @@ pub(super) fn call<'r>(
         }))
     });
     tx.tables.balance();
-    tx.outcome.waited_nanos +=
-        tx.tables.spilling.file().map_or(0, |file| file.waited_nanos() - start);
-    if tx.request.nesting.is_none() && tx.outcome.has_waited_enough() {
-        tx.outcome.end_turn();
+    tx.outcome.waited_nanos += tx.tables.spilling.file().map_or(0, |it| it.waited_nanos() - start);
+    if tx.request.nesting.is_none() {
+        end_request(tx);
     }
     outcome
+}
+
+/// Ends a request whose commands were run by [`call`].
+pub(in crate::tx) fn end_request(tx: &mut Tx<'_>) {
+    tx.tables.spilling.load_wanted(&mut tx.tables.keys);
+    if tx.outcome.waited_nanos > TURN_WAIT_NANOS {
+        tx.outcome.end_turn();
+    }
 }

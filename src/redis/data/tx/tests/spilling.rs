@@ -1,8 +1,19 @@
 //! Commands on cold values: what queues do to a backlog needs little memory, and other long walks are refused.
 
-use super::host::{Ask, Host, Ran};
+use super::host::{Ask, Host, LEADER, Ran, store};
+use crate::{
+    command::Spec,
+    export::{FileOptions, RdbWriter},
+    store::strong::StrongDb,
+    tx::{
+        Options, Replies, Requests, Tx,
+        excerpt::{Excerpt, Show},
+    },
+};
 use base::{
+    buffer::OutBuf,
     probe::{Mutant, plant},
+    proto::{Stored, Style, reply::ReplyWriter},
     time::Millis,
 };
 
@@ -105,4 +116,66 @@ fn a_key_that_is_read_often_becomes_hot() {
     assert!(is_cold(&host));
     (0..8).for_each(|_| _ = host.lead(&ask("GET key")));
     assert!(!is_cold(&host));
+}
+
+#[test]
+fn a_file_or_a_reply_in_slices_reads_few_large_elements_at_a_time() {
+    let mut host = Host::new(4, 1);
+    for field in 0..200 {
+        host.lead(&ask(&format!("HSET hash {field} {}", "v".repeat(100_000))));
+    }
+    let mut host = host.cold();
+    let reads = |host: &Host| host.tables.spilling.file().expect("a file").stats().reads;
+
+    let (tables, mut out) = (&mut host.tables, Vec::new());
+    let mut writer = RdbWriter::new(tables.begin_snapshot(), FileOptions::default(), tables);
+    while !writer.is_done() {
+        writer.write(&mut host.tables, 64 * 1024, &mut out);
+    }
+    assert!(out.len() > 200 * 100_000 && reads(&host) <= 3 * 200, "{}", reads(&host));
+
+    let (hash, mut out) = (host.tables.keys.collection_of(StrongDb::FIRST, b"hash"), OutBuf::new());
+    let reply = &mut ReplyWriter::new(&mut out, Style::Resp);
+    reply.array(200);
+    let show: Show = |_, slice| slice.each(|_, reply| reply.bulk(b"name"));
+    let excerpt = Excerpt::begin(hash.expect("a hash"), (0..200, false), show, reply);
+    let before = reads(&host);
+    excerpt.expect("it is large").write(64 * 1024, &mut out);
+    assert!((1..20).contains(&(reads(&host) - before)));
+}
+
+/// Returns a cold host with `LEN` strings, named by their numbers.
+fn strings() -> Host {
+    let mut host = Host::new(4, 1);
+    (0..LEN).for_each(|number| _ = host.lead(&ask(&format!("SET {number} {}", job(number)))));
+    host.tables.forget_undo(host.tables.savepoint());
+    host.cold()
+}
+
+#[test]
+fn a_script_that_deletes_cold_keys_copies_no_value_and_is_charged_for_its_log_entry() {
+    let script = format!("for n = 0, {LEN} do redis.call('GET', n) redis.call('DEL', n) end");
+    let (mut host, drain) = (strings(), Ask::One(vec!["EVAL".into(), script.into(), "0".into()]));
+    host.tables.spilling.set_hot_max(u64::MAX);
+    let mut small = host.clone();
+    assert_eq!(text(&host.lead(&drain)), "$-1\\r\\n");
+    assert!(host.tables.overhead() < LEN * 60, "{}", host.tables.overhead());
+    small.limits.work_size_max = 128 * 1024 + LEN * 30;
+    assert!(text(&small.lead(&drain)).starts_with("-OOM"));
+}
+
+#[test]
+fn a_pipeline_pauses_once_it_has_waited_for_the_file() {
+    let (mut host, mut stored) = (strings(), Stored::default());
+    let mut requests = Requests::new(host.context.clone());
+    for number in 0..LEN {
+        store(&vec!["STRLEN".into(), number.to_string().into()], &mut stored);
+        requests.push(Spec::of(stored.get(number)).expect("a command"), stored.get(number));
+    }
+    host.tables.spilling.set_hot_max(u64::MAX);
+    let (changes, replies) = (&mut Vec::new(), &mut Replies::default());
+    let mut tx = Tx::new(&mut host.tables, changes, &mut host.rng, Options::new(LEADER, 0));
+    requests.run(0, &mut tx, &mut host.lua, replies, |_, _, _| true);
+    let waited = tx.peek_tables().spilling.file().expect("a file").waited_nanos();
+    assert!((5_000_000..5_500_000).contains(&waited), "{waited}");
 }

@@ -130,9 +130,8 @@ impl Database {
             head.value(Storage::Tree { number, size: pack.len() as u64 }, &mut value);
             record.value = Some(&value);
         }
-        if planted(Mutant::SpillCountsAsChange) {
-            record.version = Version::from_bits(record.version.to_bits() + 1);
-        }
+        let step = usize::from(planted(Mutant::SpillCountsAsChange));
+        record.version = Version::from_bits(record.version.to_bits() + step as u128);
         self.put(key, Some(found), &record, hashing)
     }
 

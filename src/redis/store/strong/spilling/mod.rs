@@ -50,8 +50,8 @@ impl Spilling {
         self.0.as_ref().map(|balancer| &balancer.file)
     }
 
-    /// Sets the limit for [`Tables::hot_memory`](super::Tables::hot_memory). After the file has refused a write, the next
-    /// is tried only after this call.
+    /// Sets the limit for [`Tables::hot_memory`](super::Tables::hot_memory). After the file has refused a write, the
+    /// next is tried only after this call.
     pub fn set_hot_max(&mut self, hot_max: u64) {
         self.0.iter_mut().for_each(|balancer| balancer.set_hot_max(hot_max));
     }
@@ -66,11 +66,16 @@ impl Spilling {
     #[inline(never)]
     pub(super) fn balance(&mut self, keys: &mut Keys, round: Round) -> bool {
         keys.release_pages();
+        self.0.as_mut().is_some_and(|balancer| balancer.run(&mut keys.stored, round))
+    }
+
+    /// Loads one of the cold records that commands have lately read, if they have read enough. A request does that at
+    /// its end, because undo would copy a record that it loaded and then deleted.
+    pub fn load_wanted(&mut self, keys: &mut Keys) {
         if let Some((db, key)) = keys.reads.take_wanted() {
             let key = keys.key(&key);
             self.find_hot(keys, db, key);
         }
-        self.0.as_mut().is_some_and(|balancer| balancer.run(&mut keys.stored, round))
     }
 
     /// Like [`Keys::find`], but loads a cold record, which any change other than its replacement needs (D4).
@@ -139,8 +144,8 @@ impl Spilling {
         keys.stored.on_tree_changed(slab_key, before.spared, spared);
     }
 
-    /// Returns the bytes of the blocks that `keys` refer to. Any other block in use has leaked, unless undo, a snapshot,
-    /// a reply or the garbage holds it.
+    /// Returns the bytes of the blocks that `keys` refer to. Any other block in use has leaked, unless undo, a
+    /// snapshot, a reply or the garbage holds it.
     #[must_use]
     pub fn referenced_page_bytes(&self, keys: &Keys) -> u64 {
         let Some(file) = self.file() else { return 0 };

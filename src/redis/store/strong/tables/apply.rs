@@ -1,16 +1,16 @@
-//! Applies changes to the tables, undoes them, and takes snapshots.
+//! Applies changes to the tables, and takes snapshots.
 
 use smallvec::SmallVec;
 
-use super::{Savepoint, Tables};
+use super::Tables;
 use crate::{
     arena::CELL_SIZE_MAX,
     key::{Key, PREFETCH_MAX},
     large::Large,
-    sequence::{Prefetch, Steps},
+    sequence::Prefetch,
     strong::{
         change::{Change, Copied, StrongDb},
-        collection::{Collection, has_deadline, is_of_module, portable_value},
+        collection::{has_deadline, is_of_module},
         database::Found,
         estimates::Estimates,
         features::Feature,
@@ -20,17 +20,16 @@ use crate::{
         libraries::Library,
         metadata::Metadata,
         old_values::OldValues,
-        pages::ColdRecord,
         patch::Patch,
         snapshot::{Snapshot, SnapshotId},
         stored::Binding,
-        undo::{Kept, UndoEntry},
-        whole::{SharedValue, WholeKey},
+        undo::Kept,
+        whole::WholeKey,
     },
 };
 use base::{
     probe::{Mutant, planted},
-    record::{Encoded, Record, VALUE_SIZE_MAX, Version},
+    record::{Record, VALUE_SIZE_MAX, Version},
     shards::ShardState,
 };
 
@@ -156,7 +155,13 @@ impl Tables {
     }
 
     /// Like [`Tables::put_at`], for a string that already has its own allocation. The string is not copied.
-    fn put_large(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, record: &Large) {
+    pub(super) fn put_large(
+        &mut self,
+        db: StrongDb,
+        key: Key<'_>,
+        found: Option<Found>,
+        record: &Large,
+    ) {
         self.save(db, key, found, record.bytes().len());
         self.announce(db, key, record.record().version);
         self.spilling.on_stored(&self.keys, db, key, &record.record());
@@ -212,7 +217,7 @@ impl Tables {
     }
 
     /// Maps a database number to other records, and returns its old binding.
-    fn bind(&mut self, db: StrongDb, binding: Binding) -> Binding {
+    pub(super) fn bind(&mut self, db: StrongDb, binding: Binding) -> Binding {
         if db == StrongDb::FIRST {
             self.indexes.on_keys_replaced();
         }
@@ -234,7 +239,7 @@ impl Tables {
         self.version = version;
     }
 
-    fn remove(&mut self, db: StrongDb, key: Key<'_>) {
+    pub(super) fn remove(&mut self, db: StrongDb, key: Key<'_>) {
         let Some(found) = self.keys.find(db, key) else { return };
         if let Some(undo) = self.old_values.recording() {
             undo.record_bucket(db, key.bytes, self.keys.database(db).bucket(key, found));
@@ -323,7 +328,13 @@ impl Tables {
         self.patch(db, key, found, &Patch { part, offset, size });
     }
 
-    fn patch(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, patch: &Patch<'_>) {
+    pub(super) fn patch(
+        &mut self,
+        db: StrongDb,
+        key: Key<'_>,
+        found: Option<Found>,
+        patch: &Patch<'_>,
+    ) {
         let current = found.map(|found| self.keys.record(db, found));
         match found.zip(current) {
             Some((found, current))
@@ -389,117 +400,6 @@ impl Tables {
             undo.keep(first, &[], Kept::Swapped([other, one]));
         }
         self.version = version;
-    }
-}
-
-/// Methods that undo changes.
-impl Tables {
-    #[inline]
-    #[must_use]
-    pub const fn savepoint(&self) -> Savepoint {
-        Savepoint { undo: self.old_values.undo.end(), version: self.version }
-    }
-
-    /// Rolls back all changes since `savepoint`. No open snapshot may have started after the savepoint.
-    pub fn undo_to(&mut self, savepoint: Savepoint) {
-        let kept = planted(Mutant::UndoSkipsIndexes).then(|| self.indexes.clone());
-        let keeps_undo = std::mem::take(&mut self.old_values.keeps_undo);
-        while self.old_values.undo.end() > savepoint.undo
-            && let Some(step) = self.old_values.undo.pop()
-        {
-            match step {
-                UndoEntry::RestoreKept(db, _, Kept::Flushed(old)) => {
-                    let new = self.bind(db, old);
-                    self.keys.stored.release(new.slab_key, &mut self.old_values.garbage);
-                }
-                UndoEntry::RestoreKept(_, _, Kept::Swapped(both)) => {
-                    both.into_iter().for_each(|(db, old)| _ = self.bind(db, old));
-                }
-                UndoEntry::MoveBack(db, key, to) => {
-                    let key = self.keys.key(&key);
-                    self.keys.stored.change(db, |database| database.move_back(key, to));
-                }
-                UndoEntry::Patch(db, bytes) => {
-                    let patch = Patch::decode(&bytes).expect("a patch was written there");
-                    let key = self.keys.key(patch.part.key);
-                    let found = self.spilling.find_hot(&mut self.keys, db, key);
-                    self.patch(db, key, found, &patch);
-                }
-                UndoEntry::Edit(db, key, stamp, inverse) => {
-                    let (key, steps) =
-                        (self.keys.key(&key), Vec::from_iter(Steps(&inverse).iter()));
-                    let current = self.edited(db, key).expect("it was edited");
-                    let steps = steps.into_iter().rev().filter(|_| !planted(Mutant::EditNotUndone));
-                    self.edit((db, key), current, stamp, (steps, 0));
-                }
-                UndoEntry::RestoreKept(db, bytes, Kept::Value(SharedValue::Tree(head, tree))) => {
-                    let Record { key, version, expires_at_ms, .. } =
-                        Encoded::at_start_of(&bytes).record();
-                    self.put_tree((db, self.keys.key(key)), head, (version, expires_at_ms), tree);
-                }
-                UndoEntry::RestoreKept(db, _, Kept::Value(SharedValue::Record(record))) => {
-                    let key = self.keys.key(record.record().key);
-                    self.put_large(db, key, self.keys.find(db, key), &record);
-                }
-                UndoEntry::Rename((db, key), (other, source), version) => {
-                    let (key, source) = (self.keys.key(&key), self.keys.key(&source));
-                    self.move_large_back((db, key), (other, source), version);
-                }
-                UndoEntry::RestoreKept(_, _, Kept::Library(..)) => {
-                    self.metadata.restore(step);
-                    self.indexes.on_definitions_changed();
-                }
-                UndoEntry::RestoreFollowing(..)
-                | UndoEntry::RestoreKept(_, _, Kept::ShardState(_))
-                | UndoEntry::RestoreUser(_) => self.metadata.restore(step),
-                UndoEntry::Remove(db, key) => self.remove(db, self.keys.key(&key)),
-                UndoEntry::Restore(db, bytes) => {
-                    let record = Encoded::at_start_of(&bytes).record();
-                    self.put(db, self.keys.key(record.key), &record);
-                }
-                UndoEntry::RestoreCold(db, cold) => {
-                    let bytes = cold.page.read();
-                    let record = ColdRecord::within(&bytes, cold.index).record();
-                    let (key, stamp) =
-                        (self.keys.key(record.key), (record.version, record.expires_at_ms));
-                    match Collection::packed(&record).filter(|_| portable_value(&record).is_none())
-                    {
-                        Some(it) => self.put_tree((db, key), it.head, stamp, it.elements.to_tree()),
-                        None => _ = self.put(db, key, &record),
-                    }
-                }
-            }
-            self.balance();
-        }
-        self.keys.on_undone(savepoint.version);
-        self.estimates.undo(savepoint.version);
-        (self.version, self.old_values.keeps_undo) = (savepoint.version, keeps_undo);
-        if let Some(kept) = kept {
-            self.indexes = kept;
-        }
-    }
-
-    /// Undoes [`Tables::move_large`]. The destination keeps its bucket and gets an empty string, which the next undo
-    /// step replaces or removes.
-    fn move_large_back(
-        &mut self,
-        (db, key): (StrongDb, Key<'_>),
-        (other, source): (StrongDb, Key<'_>),
-        version: Version,
-    ) {
-        let large = self
-            .spilling
-            .find_hot(&mut self.keys, db, key)
-            .and_then(|found| self.keys.database(db).large(found));
-        let mut large = large.expect("it was moved there").clone();
-        self.put(db, key, &Record { value: Some(&[]), ..large.record() });
-        large.rename(source.bytes, version);
-        self.put_large(other, source, self.keys.find(other, source), &large);
-    }
-
-    /// Drops the undo of the changes before `until`, which will never be rolled back.
-    pub fn forget_undo(&mut self, until: Savepoint) {
-        self.old_values.forget_undo(&mut self.keys, until.undo);
     }
 }
 

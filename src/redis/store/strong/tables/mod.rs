@@ -19,6 +19,7 @@ use search::Cursors;
 
 mod apply;
 mod collections;
+mod rollback;
 
 #[derive(Clone, Debug)]
 pub struct Tables {
