@@ -215,10 +215,6 @@ fn a_majority_without_max_spill_evicts_nothing_whichever_member_leads() {
             let is_refused = members.write(first, 150..160) == 0;
             nodes.into_iter().for_each(|node| restart_with(&mut members, limit, node, SPILL));
             members.run(5000);
-            eprintln!(
-                "DBG {limit:?} {is_named} {is_refused} {error} {problems} {}",
-                members.keys(first)
-            );
             is_named
                 && is_refused
                 && members.write(first, 150..160) == 10

@@ -63,8 +63,10 @@ pub(crate) struct EvictionHold {
     is_on: bool,
     /// [`SpillRange::smallest`] at the last update.
     smallest: u64,
-    /// Whether this node has led with the data within their limit, since `smallest` has last fallen. An excess is then
-    /// the result of writes.
+    /// The limit of the data at the last update, or 0 for none.
+    limit: u64,
+    /// Whether this node has led with the data within their limit, since that has last fallen. An excess is then the
+    /// result of writes.
     has_fitted: bool,
 }
 
@@ -78,8 +80,10 @@ impl EvictionHold {
         leads: bool,
     ) -> bool {
         let has_fallen = range.smallest < std::mem::replace(&mut self.smallest, range.smallest);
+        let limit_before = std::mem::replace(&mut self.limit, limit);
+        let is_same = !has_fallen && limit_before > 0 && !is_far_above(limit_before, limit);
         let is_above = limit > 0 && bytes > limit;
-        self.has_fitted = leads && (!is_above || (self.has_fitted && !has_fallen));
+        self.has_fitted = leads && (!is_above || (self.has_fitted && is_same));
         self.is_on = range.smallest < range.largest
             && is_above
             && !self.has_fitted
@@ -122,6 +126,14 @@ mod tests {
         assert!(!hold.update(SAME, 1001, 1000, true) && !hold.update(SAME, 101, 1000, true));
         let holds = [101, 101, 100, 500].map(|bytes| hold.update(MIXED, bytes, 100, true));
         assert_eq!(holds, [true, true, false, false]);
+    }
+
+    #[test]
+    fn a_leader_that_gets_its_limit_late_does_not_take_the_excess_for_writes() {
+        for before in [0, 5000] {
+            let mut hold = EvictionHold::default();
+            assert!(!hold.update(MIXED, 500, before, true) && hold.update(MIXED, 500, 100, true));
+        }
     }
 
     #[test]

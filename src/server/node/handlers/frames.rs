@@ -237,7 +237,7 @@ impl Node {
         let heard = self.with_strong(now, |strong, turn| strong.handle_frame(turn, from, part));
         match heard.map_err(Hangup::Strong)? {
             Notification::Limit(limit, policy) => {
-                if !self.capacity.budget.members.lacks_spill(from.0)
+                if super::spill::evicts_for(self, from.0)
                     && self.capacity.lowest.on_heard(
                         now.mono,
                         (limit, policy),

@@ -14,6 +14,7 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
+    record::NodeId,
     time::Instant,
 };
 use data::store::spill::SpillFile;
@@ -161,6 +162,11 @@ pub(super) fn follow_members(node: &mut Node) {
     settings.spill_in_force = range.smallest.min(budget.usable_spill);
     settings.holds_eviction =
         node.capacity.spilling.eviction_hold.update(range, bytes, settings.data_limit(), leads);
+}
+
+/// Whether a leader may evict keys for the limit of this follower.
+pub(super) fn evicts_for(node: &Node, follower: NodeId) -> bool {
+    !node.settings().holds_eviction && !node.capacity.budget.members.lacks_spill(follower)
 }
 
 /// Whether a node that has just started must not evict yet. It may lack the `max-spill` of the others, with which its
