@@ -106,6 +106,10 @@ const ORDERS = {
 
 await queue.waitUntilReady();
 const began = performance.now();
-await ORDERS[order](...numbers.map(Number));
+await ORDERS[order](...numbers.map(Number)).catch((error) => {
+  // The whole error would include the text of a script.
+  console.error(String(error));
+  process.exit(1);
+});
 console.log((performance.now() - began) / 1000);
 await queue.close();

@@ -181,7 +181,8 @@ fn a_standby_copies_a_stream_beyond_its_memory_with_its_group() {
     let mut client = source.client(0);
     assert_eq!(client.ask("XGROUP CREATE jobs workers 0 MKSTREAM"), "OK");
     send_each(&mut client, "XADD jobs 1-# job @", JOBS);
-    let take_two = "EVAL \"return #redis.call('XREADGROUP', 'GROUP', 'workers', 'one', 'COUNT', 2, 'STREAMS', 'jobs', '>')\" 0";
+    let take_two = "EVAL \"return #redis.call('XREADGROUP', 'GROUP', 'workers', 'one', 'COUNT', 2, \
+                    'STREAMS', 'jobs', '>')\" 0";
     assert_eq!([client.ask(take_two), client.ask("XDEL jobs 1-0")], ["1", "1"]);
     let mut standby =
         Nodes::start_with(1, &[&FLAGS[..], &["--standby-of", &address(&source)]].concat());
