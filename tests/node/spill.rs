@@ -106,7 +106,7 @@ fn the_status_and_the_metrics_show_the_cold_data_and_the_waits() {
         members.run(250);
         members.problems(leader).iter().any(|it| it.starts_with("spill_slow: this node waits"))
     });
-    let spill = members.status(leader)["spill"].clone();
+    let spill = members.status(leader)["memory"]["spill"].clone();
     assert!(is_slow && spill["waiting_percent"].as_u64() > Some(50), "{spill}");
     assert_eq!(spill["cold_bytes"], info(&mut members, leader, "spill_cold_bytes"));
     assert_eq!(spill["waited_us"], 100 * info(&mut members, leader, "spill_reads"));
@@ -154,8 +154,10 @@ fn the_smallest_max_spill_applies_and_is_named() {
             let wanted =
                 format!("spill_differs: max-spill is 0.0 MiB at localhost:900{small}, but 9.5 MiB");
             let is_named = |node| members.problems(node).iter().any(|it| it.starts_with(&wanted));
-            [leader, other, small].into_iter().all(is_named)
-                & (110..125).contains(&members.write(leader, 0..200))
+            let are_named = [leader, other, small].into_iter().all(is_named);
+            let is_limited = (110..125).contains(&members.write(leader, 0..200));
+            assert!(are_named || !is_limited);
+            is_limited
         });
     }
 }
@@ -238,22 +240,18 @@ fn a_small_excess_over_a_forgotten_setting_is_not_evicted_either() {
 
 #[test]
 fn a_member_that_starts_without_max_spill_evicts_nothing_before_it_has_met_another() {
-    holds_but_not_with(Mutant::EvictsForMissingSpill, || {
-        let (mut members, nodes @ [leader, forgetful, other]) =
-            three("allkeys-lru", Limit::MaxMemory, [SPILL; 3]);
-        assert_eq!(members.write(leader, 0..300), 300);
-        assert_eq!(members.stage.ask_in(2, forgetful, "SET key value"), "+OK");
-        [leader, other].into_iter().for_each(|node| members.stage.kill(node));
-        restart_with(&mut members, Limit::MaxMemory, forgetful, 0);
-        assert_eq!(members.stage.ask(forgetful, "CONFIG SET maxmemory-databases 0,2"), "+OK");
-        members.run(1000);
-        assert_eq!(keys_held(&members, forgetful), 304);
-        nodes
-            .into_iter()
-            .for_each(|node| restart_with(&mut members, Limit::MaxMemory, node, SPILL));
-        members.run(5000);
-        members.stage.ask_in(2, leader, "EXISTS key") == ":1"
-    });
+    let (mut members, nodes @ [leader, forgetful, other]) =
+        three("allkeys-lru", Limit::MaxMemory, [SPILL; 3]);
+    assert_eq!(members.write(leader, 0..300), 300);
+    assert_eq!(members.stage.ask_in(2, forgetful, "SET key value"), "+OK");
+    [leader, other].into_iter().for_each(|node| members.stage.kill(node));
+    restart_with(&mut members, Limit::MaxMemory, forgetful, 0);
+    assert_eq!(members.stage.ask(forgetful, "CONFIG SET maxmemory-databases 0,2"), "+OK");
+    members.run(1000);
+    assert_eq!(keys_held(&members, forgetful), 304);
+    nodes.into_iter().for_each(|node| restart_with(&mut members, Limit::MaxMemory, node, SPILL));
+    members.run(5000);
+    assert_eq!(members.stage.ask_in(2, leader, "EXISTS key"), ":1");
 }
 
 #[test]

@@ -29,8 +29,6 @@ pub struct Page {
     pub clients: usize,
     pub requests: Requests,
     pub memory: Memory,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub spill: Option<Spill>,
     pub disk: Disk,
     pub history: Option<History>,
     pub slow: Vec<SlowRequest>,
@@ -83,6 +81,9 @@ pub struct Memory {
     pub data_bytes: u64,
     pub limit_bytes: Option<u64>,
     pub resident_bytes: Option<u64>,
+    /// Only of the node that answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spill: Option<Spill>,
 }
 
 /// The scratch file of a node with `max-spill`.

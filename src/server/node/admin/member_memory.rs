@@ -5,7 +5,6 @@ use cluster::Advice;
 use crate::{
     Node,
     capacity::members::{MemberLimits, Usage},
-    handlers::member_memory::own_limits,
     monitoring::problems::{Kind, size},
 };
 
@@ -26,8 +25,11 @@ pub(super) fn own_problem(node: &Node) -> Option<(Kind, Advice)> {
     let budget = &node.capacity.budget;
     budget.members.is_too_small().then(|| {
         let largest = budget.members.spill_range().largest;
-        let shortfall =
-            describe_shortfall(own_limits(node), largest, budget.members.cluster_bytes());
+        let shortfall = describe_shortfall(
+            budget.members.own_limits(),
+            largest,
+            budget.members.cluster_bytes(),
+        );
         (
             Kind::MemoryTooSmall,
             Advice::by_hand(

@@ -139,6 +139,7 @@ fn shown(vitals: &Vitals) -> page::Vitals {
             data_bytes: details.data_bytes,
             limit_bytes: details.limit_bytes,
             resident_bytes: details.resident_bytes,
+            spill: None,
         }),
         per_second: vitals.per_second,
         p99_us: vitals.p99_us,

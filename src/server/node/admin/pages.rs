@@ -100,8 +100,8 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
             data_bytes: capacity::counted(databases),
             limit_bytes: Some(node.capacity.limit_in_force(settings)).filter(|limit| *limit > 0),
             resident_bytes: load.resident(),
+            spill: super::spill::report(node),
         },
-        spill: super::spill::report(node),
         disk: page::Disk { free_bytes: free, total_bytes: total },
         history: load.measured.and_then(|all| {
             let files = node.checkpoint.files_size(node.group_commit.logged());

@@ -310,12 +310,12 @@ function spillCard({ cold_bytes, limit_bytes, waiting_percent }) {
 }
 
 function showNode(status) {
-  const { memory, spill, disk } = status;
+  const { memory, disk } = status;
   fill("node", joined([status.node, `version ${status.version}`, `up for ${time(status.uptime_ms)}`]));
   const limit = memory.limit_bytes && `of ${bytes(memory.limit_bytes)}`;
   fill("figures", [
     card("Data", bytes(memory.data_bytes), joined([limit, `process: ${bytes(memory.resident_bytes)}`])),
-    ...(spill ? [spillCard(spill)] : []),
+    ...(memory.spill ? [spillCard(memory.spill)] : []),
     card("Free disk", bytes(disk.free_bytes), `of ${bytes(disk.total_bytes)}`),
     historyCard(status.history),
     timeCard(status.time),

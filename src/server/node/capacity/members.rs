@@ -197,7 +197,10 @@ impl MemberMemory {
 
     pub(crate) fn on_usage(&mut self, now: Instant, from: NodeId, usage: Usage) {
         self.usages.insert(from, (usage, now));
-        let (peer, limits) = (self.peers.entry(from).or_default(), usage.limits);
+        let (own, sent) = (self.own.limits.spill_max, usage.limits.spill_max);
+        let spill_max = if planted(Mutant::IgnoresSmallestSpill) { own } else { sent };
+        let limits = MemberLimits { spill_max, ..usage.limits };
+        let peer = self.peers.entry(from).or_default();
         if (peer.limits.process, peer.limits.spill_max) != (limits.process, limits.spill_max) {
             peer.measured = None;
         }
@@ -233,12 +236,7 @@ impl MemberMemory {
 
     /// Returns the reports of the peers that must have room for what this node accepts.
     pub(super) fn reports(&self) -> impl Iterator<Item = MemoryReport> {
-        let own_spill = self.own.limits.spill_max;
-        self.counted().filter_map(PeerMemory::report).map(move |report| {
-            let spill =
-                if planted(Mutant::IgnoresSmallestSpill) { own_spill } else { report.spill };
-            MemoryReport { spill, ..report }
-        })
+        self.counted().filter_map(PeerMemory::report)
     }
 
     /// Returns the one of them that holds least, and the bytes of data that it holds.
@@ -261,7 +259,6 @@ impl MemberMemory {
     /// Whether a peer has less `max-spill` than this node goes by, so that no key is evicted for its limit.
     pub(crate) fn lacks_spill(&self, peer: NodeId) -> bool {
         self.peers.get(&peer).map_or(0, |peer| peer.limits.spill_max) < self.spill_range.smallest
-            && !planted(Mutant::EvictsForMissingSpill)
     }
 
     /// Returns the bytes that those of them which are in reach have free.
@@ -322,9 +319,6 @@ impl MemberMemory {
 
     /// Returns the `max-spill` that all members have, except for those that are too small (D9).
     fn smallest_spill(&self, own: Own) -> u64 {
-        if planted(Mutant::IgnoresSmallestSpill) {
-            return own.limits.spill_max;
-        }
         let of_own = if own.has_earlier_release { 0 } else { own.limits.spill_max };
         self.counted().map(|peer| peer.limits.spill_max).fold(of_own, u64::min)
     }
@@ -365,6 +359,11 @@ impl MemberMemory {
     pub(crate) fn limits_if_too_small(&self, peer: NodeId) -> Option<MemberLimits> {
         let (usage, _) = self.usages.get(&peer).filter(|_| self.is_peer_too_small(peer))?;
         Some(usage.limits)
+    }
+
+    /// Returns this node's limits, at the last judgement.
+    pub(crate) const fn own_limits(&self) -> MemberLimits {
+        self.own.limits
     }
 
     pub(crate) const fn cluster_bytes(&self) -> u64 {

@@ -133,7 +133,7 @@ fn usage_for(node: &Node, peer: NodeId) -> Option<Usage> {
     )
 }
 
-pub(crate) const fn own_limits(node: &Node) -> MemberLimits {
+const fn own_limits(node: &Node) -> MemberLimits {
     let (process, settings) = (node.capacity.budget.limit(), node.settings());
     MemberLimits { process, memory_max: settings.memory_max, spill_max: settings.spill_max }
 }

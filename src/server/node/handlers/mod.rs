@@ -28,7 +28,7 @@ mod frames;
 mod leaderless;
 mod links;
 pub(crate) mod loading;
-pub(crate) mod member_memory;
+mod member_memory;
 mod membership;
 mod memory;
 mod numbering;

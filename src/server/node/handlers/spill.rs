@@ -176,5 +176,4 @@ pub(super) fn awaits_peer(node: &Node) -> bool {
         && node.members.len() > 1
         && node.tables.keys.totals().keys > 0
         && is_far_above(counted(node.databases()), node.settings().data_limit())
-        && !planted(Mutant::EvictsForMissingSpill)
 }

@@ -94,7 +94,7 @@ macro_rules! settings {
             pub memory_excess: u64,
             /// The bytes that the process may use, by `max-process-memory` or by the system, or 0 if neither limits it.
             pub process_limit: u64,
-            /// The bytes of data that fit the process and the `max-spill` of every member, or 0 without a `process_limit`.
+            /// The bytes of data that fit the process and `max-spill` of every member, or 0 without a `process_limit`.
             pub process_data_max: u64,
             /// The setting `max-spill`, in bytes. It is read only at startup.
             pub spill_max: u64,
