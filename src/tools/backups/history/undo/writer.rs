@@ -137,9 +137,9 @@ impl Writer {
             };
             let reply = ask(&[command, &lost.key, range[0].as_bytes(), range[1].as_bytes()])?;
             // An entry of a stream is its ID and its fields.
-            let found = elements(&reply)
-                .iter()
-                .flat_map(|one| elements(one).get(1).map_or(slice::from_ref(one), elements));
+            let found = elements(&reply).iter().flat_map(|one| {
+                elements(one).get(1).map_or_else(|| slice::from_ref(one), elements)
+            });
             is_equal = found.map(Reply::text).eq(wanted.into_iter().map(Some));
             Ok(())
         })?;
