@@ -1,7 +1,5 @@
 //! The fault in which a read of the scratch file fails or returns a flipped bit. The node must exit in that turn.
 
-use base::probe::{claims::take_heard, take_reached};
-
 use super::{World, scratch::BadRead};
 use crate::{case::FaultClass, chance::Chance};
 
@@ -23,20 +21,6 @@ pub(super) fn arm(world: &mut World<'_>, id: usize, is_flipped: bool, fault: Opt
     if chance.percent(50) {
         // A checkpoint reads all cold values.
         node.suggest_checkpoint();
-    }
-}
-
-/// Ends the process of a node that has met the bad page. Its turn is never completed.
-pub(super) fn exit(world: &mut World<'_>, id: usize) {
-    let _ = (take_reached(), take_heard());
-    world.fired[FaultClass::BadPage as usize] += 1;
-    let spill = &mut world.hosts[id].spill;
-    spill.kept_down_by = spill.armed_by.take();
-    if spill.kept_down_by.is_some() {
-        world.go_down(id, true);
-    } else {
-        world.end_incarnation(id, true);
-        world.try_again(id);
     }
 }
 

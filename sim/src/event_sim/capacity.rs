@@ -12,13 +12,14 @@ use data::{
 use node::{Fullness, Measured, Node, Space};
 
 use super::{
-    World,
+    World, backlog,
     costly::{bytes_of, first_key},
     host::MemoryLimit,
     net::{Owner, Segment},
+    small_member,
 };
 use crate::{
-    case::{Costly, Feature, Oversized, Resource, Room},
+    case::{Costly, Feature, Oversized, Resource, Room, SpillEnding},
     dialect::bursts,
     oracle::{Failure, Kind},
 };
@@ -160,8 +161,10 @@ impl World<'_> {
 /// Oversized writes.
 impl World<'_> {
     /// Sends the oversized writes of the case, and checks that no node gets more data than it has room for. This is the
-    /// last step of a run, because the other oracles don't know these writes.
+    /// last step of a run, because the other oracles don't know these writes. A backlog that exceeds
+    /// the memory of nodes that spill is among them.
     pub(super) fn write_oversized(&mut self) -> Result<(), Failure> {
+        end_spilling(self)?;
         let Some(oversized) = &self.case.oversized else { return Ok(()) };
         self.features.add(Feature::Oversized);
         self.exceed_meters(&oversized.costly)?;
@@ -245,6 +248,17 @@ impl World<'_> {
         self.on_capacity_changed(id);
         used + room + slack + SMALL_WRITES
     }
+}
+
+/// Runs the ending of a case in which nodes spill, and checks their pages.
+fn end_spilling(world: &mut World<'_>) -> Result<(), Failure> {
+    let Some(spill) = &world.case.spill else { return Ok(()) };
+    match spill.ending {
+        Some(SpillEnding::Backlog) => backlog::run(world)?,
+        Some(SpillEnding::ForgottenSetting) => small_member::forget_spill(world)?,
+        None => {}
+    }
+    backlog::check_pages(world)
 }
 
 /// Returns the bytes that a node's keys and values take. Memory has a cost for each key that a disk has not.

@@ -3,7 +3,12 @@
 //! A job takes some time and changes the disk when it completes, or only in part if the process ends first. The page
 //! cache survives the end of a process. In a power failure each unsynced sector is kept, lost or torn.
 
-use super::{World, bad_pages, host::Host, net::Event, scratch::serve};
+use super::{
+    World,
+    host::{Host, exit_at_bad_page},
+    net::Event,
+    scratch::serve,
+};
 use crate::{
     case::Disks,
     case::{FaultClass, Port, Roles},
@@ -595,7 +600,7 @@ impl World<'_> {
                 if let (Some(batch), Some(node)) = (batch, self.hosts[id].node.as_mut())
                     && !serve(|| node.handle_durable(now, batch))
                 {
-                    return bad_pages::exit(self, id);
+                    return exit_at_bad_page(self, id);
                 }
                 self.record(id, EventKind::DiskDone, 0, &[]);
                 self.turn(id);

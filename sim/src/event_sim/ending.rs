@@ -1,11 +1,9 @@
 //! The final phase of a run: no more faults start, and only the nodes listed in the case's `core` stay up. Within a
 //! limited time they must serve every database, and all replicas must become identical.
 
-use super::{World, backlog, like_redis, net::Event, small_member};
+use super::{World, like_redis, net::Event};
 use crate::{
-    case::{
-        FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Feature, Op, SpillEnding, Step, search::SearchOp,
-    },
+    case::{FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Feature, Op, Step, search::SearchOp},
     chance::Chance,
     history::{Entry, Outcome},
     node_config::EPOCH_MS,
@@ -597,17 +595,6 @@ pub(super) fn end_roles(world: &mut World<'_>) -> Result<(), Failure> {
         world.false_claim.take().map_or(Ok(()), Err)?;
     }
     Ok(())
-}
-
-/// Runs the ending of a case in which nodes spill, and checks their pages. The other oracles don't know its writes.
-pub(super) fn end_spilling(world: &mut World<'_>) -> Result<(), Failure> {
-    let Some(spill) = &world.case.spill else { return Ok(()) };
-    match spill.ending {
-        Some(SpillEnding::Backlog) => backlog::run(world)?,
-        Some(SpillEnding::ForgottenSetting) => small_member::forget_spill(world)?,
-        None => {}
-    }
-    backlog::check_pages(world)
 }
 
 /// Waits until each member names `settings_differ` exactly if it has to. This step changes settings, so it is the last.

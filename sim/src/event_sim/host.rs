@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    World, bad_pages,
+    World,
     busy::Work,
     disk::Drive,
     dumps::{DumpFiles, PARTS_AT_STOP},
@@ -15,14 +15,14 @@ use super::{
     stop::Phase,
 };
 use crate::{
-    case::{Case, Feature},
+    case::{Case, FaultClass, Feature},
     node_config::EPOCH_MS,
     oracle::{Failure, Kind, silence::Hearing},
     trace::EventKind,
 };
 use base::{
     members::{MemberAddress, Members},
-    probe::take_reached,
+    probe::{claims::take_heard, take_reached},
     record::NodeId,
     time::{Instant, Now},
 };
@@ -384,7 +384,7 @@ impl World<'_> {
             let most = self.net.cut(end).map_or(READ_MAX, |chop| chop.read_max);
             let bytes = self.net.read(end, most.min(node.read_size_max(link)));
             if !serve(|| node.handle_bytes(now, link, &bytes)) {
-                return bad_pages::exit(self, id);
+                return exit_at_bad_page(self, id);
             }
             if self.net.ends[end].unproved && node.takes_for_member(link) {
                 let detail = format!("n{id} took a link for a member's that did not prove it");
@@ -423,7 +423,7 @@ impl World<'_> {
         let now = self.now(id);
         if let Some(node) = self.hosts[id].node.as_mut() {
             if !serve(|| node.handle_timeout(now)) {
-                return bad_pages::exit(self, id);
+                return exit_at_bad_page(self, id);
             }
             self.turn(id);
         }
@@ -531,7 +531,7 @@ impl World<'_> {
         let mut wires = Wires { links, freed, routes, net, dials, lowest: usize::MAX };
         if !serve(|| finish_turn(&mut node, now, &mut wires, drive)) {
             self.hosts[id].node = Some(node);
-            return bad_pages::exit(self, id);
+            return exit_at_bad_page(self, id);
         }
         let (dials, has_sent_to_peer) = (wires.dials, wires.lowest < self.case.config.nodes);
         self.use_disk(id);
@@ -640,6 +640,20 @@ impl World<'_> {
             self.with_recording(|recording, now_us| recording.on_passed(now_us, id, hook, count));
             (0..count).for_each(|_| self.pass(id, hook));
         }
+    }
+}
+
+/// Ends the process of a node that has met a bad page. Its turn is never completed.
+pub(super) fn exit_at_bad_page(world: &mut World<'_>, id: usize) {
+    let _ = (take_reached(), take_heard());
+    world.fired[FaultClass::BadPage as usize] += 1;
+    let spill = &mut world.hosts[id].spill;
+    spill.kept_down_by = spill.armed_by.take();
+    if spill.kept_down_by.is_some() {
+        world.go_down(id, true);
+    } else {
+        world.end_incarnation(id, true);
+        world.try_again(id);
     }
 }
 

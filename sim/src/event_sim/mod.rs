@@ -312,7 +312,6 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_archives())
                 .and_then(|()| self.check_histories())
                 .and_then(|()| self.create_oversized_index())
-                .and_then(|()| ending::end_spilling(self))
                 .and_then(|()| self.write_oversized())
                 .and_then(|()| ending::end_settings(self))
                 .err(),

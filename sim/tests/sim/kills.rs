@@ -8,11 +8,13 @@ use std::{
 use base::probe::Mutant;
 use sim::mutants::OTHERS_HEADING;
 
-const FOLDERS: [&str; 8] = [
+const FOLDERS: [&str; 10] = [
     "sim/disk/tests",
     "sim/raft/tests",
     "sim/tests",
+    "src/redis/data/tx/tests",
     "src/replication/cluster/tests",
+    "src/replication/strong/digests.rs",
     "src/server/node/shards/pubsub/incoming",
     "src/server/os/disk/ownership",
     "tests/cluster",
@@ -56,15 +58,14 @@ fn row(mutant: Mutant, tests: &[(PathBuf, String)]) -> String {
     format!("| {} | {} | {} |\n", mutant.name(), mutant.what(), files.join(", "))
 }
 
-/// Appends the path and the text of each Rust file below `folder`, which is relative to `home`.
-fn read_tests(home: &Path, folder: &Path, tests: &mut Vec<(PathBuf, String)>) {
-    for entry in fs::read_dir(home.join(folder)).expect("a readable folder") {
-        let path = folder.join(entry.expect("a readable entry").file_name());
-        if home.join(&path).is_dir() {
-            read_tests(home, &path, tests);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let code = fs::read_to_string(home.join(&path)).expect("a readable test");
-            tests.push((path, code));
+/// Appends the path and the text of each Rust file at or below `path`, which is relative to `home`.
+fn read_tests(home: &Path, path: &Path, tests: &mut Vec<(PathBuf, String)>) {
+    if home.join(path).is_dir() {
+        for entry in fs::read_dir(home.join(path)).expect("a readable folder") {
+            read_tests(home, &path.join(entry.expect("a readable entry").file_name()), tests);
         }
+    } else if path.extension().is_some_and(|extension| extension == "rs") {
+        let code = fs::read_to_string(home.join(path)).expect("a readable test");
+        tests.push((path.to_owned(), code));
     }
 }

@@ -16,14 +16,16 @@ const ELEMENTS: u64 = 50;
 /// With longer turns, a node whose reads are slow would run too few requests to answer them in time.
 const SHORT_TURN_US: u64 = 300;
 
-/// With `is_sized`, the case gets no further requests.
+/// With `is_sized`, the case gets no further requests or faults.
 pub(super) fn add(case: &mut Case, is_sized: bool) {
     let chance = &mut Chance::new(case.seed, "spill", 0);
     let mut nodes = Vec::from_iter((0..case.config.nodes).map(|_| node(chance, &case.config)));
     // The first member leads most often.
     nodes[chance.pick(&[0, 0, case.config.nodes - 1])].get_or_insert_default();
     pad_values(case);
-    add_bad_pages(chance, case, &nodes);
+    if !is_sized && allows_errors(case) {
+        add_bad_pages(chance, case, &nodes);
+    }
     let has_room = !is_sized && is_roomy(&case.config);
     if has_room && allows_errors(case) && chance.percent(70) {
         add_collections(chance, case);
@@ -72,9 +74,6 @@ fn allows_errors(case: &Case) -> bool {
 }
 
 fn add_bad_pages(chance: &mut Chance, case: &mut Case, nodes: &[Option<SpillingNode>]) {
-    if !allows_errors(case) {
-        return;
-    }
     for (node, _) in nodes.iter().enumerate().filter(|(_, node)| node.is_some()) {
         if chance.percent(50) {
             let when = When::At(moment_ms(chance, &case.config, &case.faults));

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     case::{Case, FATAL_KEY, FaultKind, Feature, MoveStep, OlderDisks, Shards},
-    event_sim::{World, ending::end_spilling, net::Event},
+    event_sim::{World, net::Event},
     oracle::{Failure, Kind},
     report::Report,
 };
@@ -299,7 +299,6 @@ impl Run<'_> {
         })?;
         self.world.check_histories()?;
         self.world.create_oversized_index()?;
-        end_spilling(&mut self.world)?;
         self.world.write_oversized()?;
         self.use_older_disks()?;
         Ok(settled_ms)

@@ -17,7 +17,6 @@ use crate::{
     chance::Chance,
     event_sim::{
         World,
-        ending::end_spilling,
         net::Event,
         shards::{
             connection::Connection,
@@ -180,7 +179,6 @@ impl Run<'_> {
         self.operator.iter_mut().for_each(|it| it.feeders.kill(&mut self.world));
         self.world.open = Vec::from_iter(0..self.world.hosts.len());
         self.world.check_histories()?;
-        end_spilling(&mut self.world)?;
         self.world.write_oversized()
     }
 
