@@ -66,7 +66,8 @@ impl Tree {
             let pack = if let Node::Leaf(leaf) = node {
                 leaf.pack()
             } else {
-                read = self.read_leaf(node, first, reader.unwrap_or(&Reader::default()));
+                let unlimited = Reader::default();
+                read = self.read_leaf(node, first, reader.unwrap_or(&unlimited));
                 read.pack()
             };
             let own = left.start.max(first)..left.end.min(first + pack.len());
@@ -101,7 +102,7 @@ impl Tree {
             unreachable!("it is a cold leaf")
         };
         let number = page.number();
-        if number % READ_AHEAD_PERIOD == 0
+        if number.is_multiple_of(READ_AHEAD_PERIOD)
             && !page.was_read(number)
             && (page.was_read(number - 1) || page.was_read(number + 1))
         {
@@ -167,9 +168,10 @@ impl Tree {
             Step::Push(_) => self.load_leaf(self.len() - 1),
             Step::Replace(at, _) => self.load_leaf(at),
             Step::Remove(Range { start, end }) => {
-                for rank in [start, end - 1] {
-                    let (node, first) = self.find_leaf(rank);
-                    if first < start || first + node.len() > end || node.len() == self.len() {
+                for rank in [start, end - 1].into_iter().take(end - start) {
+                    if let (node @ Node::Cold(_), first) = self.find_leaf(rank)
+                        && (first < start || first + node.len() > end || node.len() == self.len())
+                    {
                         self.load_leaf(rank);
                     }
                 }

@@ -91,7 +91,7 @@ impl RecordPages {
     /// Like [`RecordPages::page`], for a read. Reads ahead if the page before it has just been read.
     pub(super) fn page_to_read(&self, stub: Stub) -> &Page {
         let page = self.page(stub);
-        if stub.page % READ_AHEAD_PERIOD == 0 && !page.was_read(stub.page) {
+        if stub.page.is_multiple_of(READ_AHEAD_PERIOD) && !page.was_read(stub.page) {
             // A queue's workers have deleted or loaded the records of the pages that they have passed.
             let before = self.all.range(..stub.page).next_back().map(|(number, _)| *number);
             if page.was_read(stub.page - 1) || before.is_some_and(|number| page.was_read(number)) {
@@ -153,7 +153,7 @@ impl MarkedPages {
         let (db, bytes, mask, unmarked) = match self.current.take() {
             Some((db, bytes, mask)) => (db, bytes, mask, 0),
             None => {
-                if self.taken % (SNAPSHOT_AHEAD_PAGES as u64 / READ_AHEAD_PERIOD) == 0 {
+                if self.taken.is_multiple_of(SNAPSHOT_AHEAD_PAGES as u64 / READ_AHEAD_PERIOD) {
                     Page::hint(
                         self.all.values().take(SNAPSHOT_AHEAD_PAGES).map(|(page, _)| &**page),
                     );

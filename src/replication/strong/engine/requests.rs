@@ -9,6 +9,7 @@ use crate::{
         postponed::ReadLimit,
         reads::{confirm_committed, count_subscribers, list_committed, read, read_committed},
         session::{Attempt, Class, Unblock},
+        sessions::Sessions,
     },
     leader::job::{Job, JobId, Source},
     replication::replicator::Replicator,
@@ -17,7 +18,10 @@ use crate::{
 };
 use base::time::{Instant, Millis};
 use data::{
-    store::{PREFETCH_MAX, strong::Tables},
+    store::{
+        PREFETCH_MAX,
+        strong::{Keys, Tables},
+    },
     tx::Mode,
 };
 use net::LinkId;
@@ -66,17 +70,7 @@ impl Engine {
                 }
             }
             if own > 1 && (queued - own).is_multiple_of(PREFETCH_MAX) {
-                // Clients without pipelines have one request each, so their keys are loaded together.
-                let (batches, keys) = (|| self.sessions.queued_batches(), &turn.tables.keys);
-                let hashed = keys.prefetch(
-                    batches().map(|of| (of.requests.context.db, of.requests.likely_key(of.first))),
-                );
-                if keys.cold_memory() > 0 {
-                    let reads = batches()
-                        .zip(hashed)
-                        .filter(|(of, _)| !of.requests.called(of.first).may_write);
-                    keys.hint(reads.map(|(of, key)| (of.requests.context.db, key)));
-                }
+                prefetch_queued(&self.sessions, &turn.tables.keys);
             }
             if own > 0
                 && let Some(client) = self.sessions.pop_queued()
@@ -260,5 +254,16 @@ impl Engine {
             leader.moves.departures.fail_if_copying();
         }
         self.wants_turn = true;
+    }
+}
+
+/// Loads the keys of the next batches together, because clients without pipelines have one request each.
+fn prefetch_queued(sessions: &Sessions, keys: &Keys) {
+    let batches = || sessions.queued_batches();
+    let hashed = keys
+        .prefetch(batches().map(|of| (of.requests.context.db, of.requests.likely_key(of.first))));
+    if keys.cold_memory() > 0 {
+        let reads = batches().zip(hashed).filter(|(of, _)| !of.requests.called(of.first).may_write);
+        keys.hint(reads.map(|(of, key)| (of.requests.context.db, key)));
     }
 }

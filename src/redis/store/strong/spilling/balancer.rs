@@ -44,6 +44,8 @@ pub(super) struct Balancer {
     /// The trees of the first and of the third kind, as (slab key of the database, number of the tree). A tree may have
     /// been deleted or replaced since, which does no harm.
     busy: [BTreeSet<(usize, usize)>; 2],
+    /// The trees of the first kind whose hot leaves a snapshot shares. They wait for its end.
+    shared: BTreeSet<(usize, usize)>,
     /// The hot bytes at the end of the last round.
     last_hot: u64,
     /// Whether the file has refused a write since the limit was last set.
@@ -69,10 +71,10 @@ enum Progress {
 impl Balancer {
     /// Starts with the values that `stored` already holds.
     pub(super) fn new(file: Arc<SpillFile>, stored: &Stored) -> Self {
-        let (order, busy) = Default::default();
+        let (order, busy, shared) = Default::default();
         let (hot_max, last_hot) = (u64::MAX, 0);
         let mut new =
-            Self { file, hot_max, order, new_writes: 0, busy, last_hot, is_resting: false };
+            Self { file, hot_max, order, new_writes: 0, busy, shared, last_hot, is_resting: false };
         for (slab_key, database) in stored.all_held() {
             for record in database.records().map(|encoded| encoded.record()) {
                 new.on_stored((slab_key, stored.key(record.key)), database, &record);
@@ -119,10 +121,18 @@ impl Balancer {
         growth: usize,
     ) {
         let sizes = self.file.sizes;
-        if tree.hot_size() >= sizes.value_size_min {
-            self.push(Write::new(at, version, growth.max(sizes.value_size_min)));
+        let write = Write::new(at, version, growth.max(sizes.value_size_min));
+        if tree.hot_size() <= sizes.tree_hot_max {
+            if tree.hot_size() >= sizes.value_size_min {
+                self.push(write);
+            }
+            return;
         }
-        if tree.hot_size() > sizes.tree_hot_max {
+        // Two such trees with one fingerprint share an entry, but both are in `busy`.
+        if !self.order.renew_last(write) {
+            self.push(write);
+        }
+        if growth > 0 {
             let is_read_in_order = matches!(kind, Kind::List | Kind::Stream);
             self.busy[usize::from(!is_read_in_order)].insert((at.0, number));
         }
@@ -181,12 +191,16 @@ impl Balancer {
 
     /// Spills some leaves of a tree in `busy[kind]`.
     fn spill_busy(&mut self, kind: usize, stored: &mut Stored, skips_shared: bool) -> Progress {
+        if !skips_shared && !self.shared.is_empty() {
+            self.busy[0].append(&mut self.shared);
+        }
         while let Some(&(slab_key, number)) = self.busy[kind].first() {
             let tree = stored.try_held(slab_key).and_then(|database| database.trees.get(number));
             if tree.is_some_and(|tree| tree.hot_size() > self.file.sizes.tree_hot_max) {
                 let how = Spill { file: &self.file, skips_shared };
                 match stored.spill_tree(slab_key, number, how) {
                     None => return Progress::Refused,
+                    Some(0) if skips_shared => _ = self.shared.insert((slab_key, number)),
                     Some(0) => {}
                     Some(_) => return Progress::Made,
                 }

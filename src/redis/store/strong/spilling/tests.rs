@@ -303,3 +303,19 @@ fn values_stay_hot_while_the_file_is_full() {
     while tables.balance() {}
     assert!(tables.keys.headers().all(|(_, header)| header.is_cold()) && !file.stats().is_full);
 }
+
+#[test]
+fn the_leaves_that_a_snapshot_shares_are_spilled_after_it() {
+    let (mut tables, ..) = spilling(SpillSizes::DEFAULT, u64::MAX);
+    edit_list(&mut tables, |edit| (0..4000).for_each(|_| edit.push(&[&[7; 1000]])));
+    let snapshot = tables.begin_snapshot();
+    tables.read_snapshot(snapshot, 1000, |_| {});
+    tables.spilling.set_hot_max(3 << 20);
+    assert_eq!((tables.balance(), tables.keys.cold_memory()), (false, 0));
+    tables.end_snapshot(snapshot);
+    while !tables.old_values.garbage.is_empty() {
+        tables.old_values.garbage.free_some();
+    }
+    while tables.balance() {}
+    assert!(tables.hot_memory() <= 3 << 20);
+}

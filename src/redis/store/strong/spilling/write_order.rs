@@ -66,6 +66,16 @@ impl WriteOrder {
         self.blocks.front()?.front().copied()
     }
 
+    /// Gives the last entry the version of `write`, if it is for the same key. Returns whether it was.
+    #[inline]
+    pub(super) fn renew_last(&mut self, write: Write) -> bool {
+        let place = |it: &Write| (it.database, it.slot, it.fingerprint);
+        let last = self.blocks.back_mut().and_then(VecDeque::back_mut);
+        let Some(last) = last.filter(|last| place(last) == place(&write)) else { return false };
+        last.version = write.version;
+        true
+    }
+
     pub(super) fn push(&mut self, write: Write) {
         if self.blocks.back().is_none_or(|last| last.len() == BLOCK_LEN) {
             self.blocks.push_back(VecDeque::new());
