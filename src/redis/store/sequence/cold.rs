@@ -62,21 +62,30 @@ impl Tree {
     ) -> bool {
         while !left.is_empty() {
             let (node, first) = self.find_leaf(if is_reverse { left.end - 1 } else { left.start });
-            let read;
-            let pack = if let Node::Leaf(leaf) = node {
-                leaf.pack()
-            } else {
-                let unlimited = Reader::default();
-                read = self.read_leaf(node, first, reader.unwrap_or(&unlimited));
-                read.pack()
-            };
-            let own = left.start.max(first)..left.end.min(first + pack.len());
+            let own = left.start.max(first)..left.end.min(first + node.len());
             left = if is_reverse { left.start..own.start } else { own.end..left.end };
-            if !pack.walk((first, own), is_reverse, &mut visit) {
+            let goes_on = match node {
+                Node::Leaf(leaf) => leaf.pack().walk((first, own), is_reverse, &mut visit),
+                _ => self.walk_cold_leaf((node, first), (own, is_reverse), reader, &mut visit),
+            };
+            if !goes_on {
                 return false;
             }
         }
         true
+    }
+
+    #[cold]
+    fn walk_cold_leaf(
+        &self,
+        (node, first): (&Node, usize),
+        (some, is_reverse): (Range<usize>, bool),
+        reader: Option<&Reader>,
+        mut visit: &mut dyn FnMut(usize, &[u8]) -> bool,
+    ) -> bool {
+        let unlimited = Reader::default();
+        let leaf = self.read_leaf(node, first, reader.unwrap_or(&unlimited));
+        leaf.pack().walk((first, some), is_reverse, &mut visit)
     }
 
     /// Returns the elements of the cold leaf `node`, whose first element has the rank `first`.
@@ -146,6 +155,7 @@ impl Tree {
     /// only if no leaf can be spilled, or `None` if the file refuses them.
     pub(crate) fn spill(&mut self, how: Spill<'_>) -> Option<usize> {
         let keeps_ends = self.size() > how.file.sizes.tree_hot_max && self.len() > 1;
+        self.may_be_cold = true;
         match &mut self.root {
             root @ Node::Branch(..) => root.spill([keeps_ends; 2], how),
             root @ (Node::Cold(_) | Node::Leaf(_)) => spill_leaves(std::iter::once(root), how),
@@ -155,15 +165,16 @@ impl Tree {
     /// Loads the leaves that a step changes. An edit that has loaded much spills as much again first, or it could bring
     /// the whole tree into memory (D3).
     #[cold]
-    pub(super) fn load_for(&mut self, step: &Step<'_>) {
+    pub(super) fn load_for(&mut self, step: Step<'_>) {
         if let Some(file) = self.file_if_overloaded() {
             let how = Spill { file: &file, skips_shared: false };
             while self.loaded > 0 {
                 let spilled = self.spill(how).filter(|spilled| *spilled > 0);
-                self.loaded = self.loaded.saturating_sub(spilled.unwrap_or(usize::MAX));
+                self.loaded =
+                    self.loaded.saturating_sub(spilled.map_or(u32::MAX, |size| size as u32));
             }
         }
-        match *step {
+        match step {
             Step::Insert(at, _) => self.load_leaf(at.saturating_sub(1)),
             Step::Push(_) => self.load_leaf(self.len() - 1),
             Step::Replace(at, _) => self.load_leaf(at),
@@ -175,8 +186,13 @@ impl Tree {
                         self.load_leaf(rank);
                     }
                 }
+                if end - start > 1 || !matches!(self.find_leaf(start), (Node::Leaf(_), _)) {
+                    self.root.uncount_cold(start..end);
+                }
+                return;
             }
         }
+        self.may_be_cold = self.cold_size() > 0;
     }
 
     /// Starts to count anew what an edit has loaded.
@@ -189,7 +205,7 @@ impl Tree {
             return None;
         }
         let file = self.root.any_page()?.file();
-        (self.loaded > file.sizes.edit_load_max).then(|| Arc::clone(file))
+        (self.loaded as usize > file.sizes.edit_load_max).then(|| Arc::clone(file))
     }
 
     /// Brings the leaf that contains `rank` into memory.
@@ -204,7 +220,7 @@ impl Tree {
             rank -= start(children, at);
             node = &mut children[at].node;
         }
-        self.loaded += leaf.size();
+        self.loaded = self.loaded.saturating_add(leaf.size() as u32);
         *node = Node::Leaf(leaf);
     }
 }
@@ -223,6 +239,29 @@ impl Node {
             }
             Self::Cold(leaf) => pages.push(&leaf.page),
             Self::Branch(..) | Self::Leaf(_) => {}
+        }
+    }
+
+    /// Takes the cold leaves with these ranks out of the counts, before they are removed. Returns their size.
+    fn uncount_cold(&mut self, some: Range<usize>) -> usize {
+        let is_whole = some.start == 0 && some.end >= self.len();
+        match self {
+            // The removal may merge such a branch with its neighbour before it gets to its leaves.
+            Self::Branch(children, _) if children.cold > 0 && is_whole => {
+                std::mem::take(&mut Arc::make_mut(children).cold)
+            }
+            Self::Branch(children, _) if children.cold > 0 => {
+                let (children, mut size) = (Arc::make_mut(children), 0);
+                for at in child_with(children, some.start)..=child_with(children, some.end - 1) {
+                    let first = start(children, at);
+                    size += children[at]
+                        .node
+                        .uncount_cold(some.start.saturating_sub(first)..some.end - first);
+                }
+                children.cold -= size;
+                size
+            }
+            _ => self.size().cold,
         }
     }
 

@@ -211,8 +211,8 @@ impl Step<'_> {
     /// Applies the step. Its ranks must be within the tree.
     #[inline]
     pub fn apply(self, tree: &mut Tree, pruned: &mut Pruned) {
-        if tree.cold_size() > 0 {
-            tree.load_for(&self);
+        if tree.may_be_cold {
+            tree.load_for(self.clone());
         }
         match self {
             Self::Insert(at, element) => tree.insert(at, element),

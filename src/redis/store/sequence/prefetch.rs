@@ -49,8 +49,8 @@ enum Target {
 impl<'a> Prefetch<'a> {
     /// Whether prefetching gains anything for this tree.
     #[inline]
-    pub fn suits(tree: &Tree) -> bool {
-        tree.size() >= TREE_SIZE_MIN && tree.cold_size() == 0
+    pub const fn suits(tree: &Tree) -> bool {
+        tree.size() >= TREE_SIZE_MIN && !tree.may_be_cold
     }
 
     /// Adds the place at which a search for `probe` ends. `moves` says whether an element is likely to be inserted or

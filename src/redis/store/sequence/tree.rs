@@ -5,7 +5,7 @@
 //! the root. Whole subtrees that are removed are passed to the caller, who frees them incrementally.
 //!
 //! A leaf may be in the scratch file (`cold`). The methods that change a tree need the leaves in which they insert or
-//! remove to be in memory, and merge no others.
+//! remove to be in memory, and merge no others. Cold leaves that they remove whole must no longer be counted as cold.
 
 use std::{
     ops::{Deref, DerefMut, Range},
@@ -34,7 +34,9 @@ pub struct Tree {
     pub(super) root: Node,
     len: usize,
     /// The bytes of cold leaves that the running edit has loaded.
-    pub(super) loaded: usize,
+    pub(super) loaded: u32,
+    /// False only if no leaf is cold.
+    pub(super) may_be_cold: bool,
 }
 
 /// All leaves have the same depth. Only the root can be empty.
@@ -279,7 +281,7 @@ impl Tree {
     pub(super) fn replace(&mut self, at: usize, element: &[u8], pruned: &mut Pruned) {
         if !self.root.overwrite(at, element) {
             self.remove(at..at + 1, pruned);
-            if self.cold_size() > 0 {
+            if self.may_be_cold {
                 self.load_leaf(at.saturating_sub(1));
             }
             self.insert(at, element);
@@ -425,14 +427,14 @@ impl Node {
         }
     }
 
-    /// Removes a range of elements. Returns the size by which the node's leaves have shrunk.
-    fn remove(&mut self, mut some: Range<usize>, pruned: &mut Pruned) -> Size {
+    /// Removes a range of elements. Returns the number of bytes by which the node's leaves have shrunk.
+    fn remove(&mut self, mut some: Range<usize>, pruned: &mut Pruned) -> usize {
         let (children, whole) = match self {
             Self::Branch(children, size) => (Arc::make_mut(children), size),
             Self::Cold(_) => not_loaded(),
-            Self::Leaf(leaf) => return Size { all: leaf.remove(some), cold: 0 },
+            Self::Leaf(leaf) => return leaf.remove(some),
         };
-        let mut size = Size::default();
+        let mut size = 0;
         while !some.is_empty() {
             let child_index = child_with(children, some.start);
             let (begins, child) = (start(children, child_index), &mut children[child_index]);
@@ -441,11 +443,11 @@ impl Node {
             some.end -= count;
             children[child_index..].iter_mut().for_each(|child| child.end -= count);
             if count == len {
-                size = size.plus(pruned.take(children, child_index));
+                size += pruned.take(children, child_index);
                 continue;
             }
             let child = &mut children[child_index];
-            size = size.plus(child.node.remove(own..own + count, pruned));
+            size += child.node.remove(own..own + count, pruned);
             if own == 0 {
                 child.prefix = child.node.prefix();
             }
@@ -453,7 +455,7 @@ impl Node {
                 merge_if_possible(children, child_index);
             }
         }
-        (*whole, children.cold) = (*whole - size.all, children.cold - size.cold);
+        *whole -= size;
         size
     }
 }
@@ -600,11 +602,11 @@ impl Pruned {
         }
     }
 
-    /// Removes a child from its branch, and returns the size of its leaves.
+    /// Removes a child from its branch, and returns the size of its leaves in bytes.
     #[cold]
-    fn take(&mut self, children: &mut Vec<Child>, at: usize) -> Size {
+    fn take(&mut self, children: &mut Vec<Child>, at: usize) -> usize {
         let node = children.remove(at).node;
-        let size = node.size();
+        let size = node.whole_size();
         self.0.extend(matches!(node, Node::Branch(..)).then_some(node));
         size
     }

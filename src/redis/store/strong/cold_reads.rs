@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use super::{change::StrongDb, stored::Stored, stub::Stub};
+use super::{change::StrongDb, stored::Stored, stub::is_stub};
 use crate::spill::Reader;
 use base::record::{Encoded, Record};
 
@@ -24,27 +24,28 @@ impl ColdReads {
     #[inline(always)]
     pub(super) fn record<'a>(
         &'a self,
-        stored: &Stored,
+        stored: &'a Stored,
         db: StrongDb,
         current: Encoded<'a>,
     ) -> Record<'a> {
-        let record = current.record();
-        match Stub::of(&record) {
-            Some(stub) => self.borrow(stored, db, stub),
-            None => record,
-        }
+        // Only a slice comes back from the rare path, so that the usual one keeps the record in registers.
+        let current = match is_stub(&current.record()) {
+            true => Encoded::at_start_of(self.borrow(stored, db, current.bytes())),
+            false => current,
+        };
+        current.record()
     }
 
     #[cold]
-    fn borrow(&self, stored: &Stored, db: StrongDb, stub: Stub) -> Record<'_> {
-        let record = stored.database(db).borrow(stub, &self.reader).record();
+    fn borrow<'a>(&'a self, stored: &'a Stored, db: StrongDb, stub: &'a [u8]) -> &'a [u8] {
+        let read = stored.database(db).with_value(Encoded::at_start_of(stub), &self.reader);
         if self.reader.has_allowance() {
             self.count.set((self.count.get() + 1) % LOADED_ONE_IN);
             if self.count.get() == 0 {
-                self.wanted.replace(Some((db, record.key.to_vec())));
+                self.wanted.replace(Some((db, read.key().to_vec())));
             }
         }
-        record
+        read.bytes()
     }
 
     /// Removes and returns the key that is to become hot.

@@ -164,23 +164,15 @@ impl Keys {
 
     #[inline(always)]
     pub fn record_of(&self, db: StrongDb, key: Key<'_>) -> Option<Record<'_>> {
-        self.database(db)
-            .find_encoded(key)
-            .map(|(_, current)| self.reads.record(&self.stored, db, current))
+        let (_, current) = self.database(db).find_encoded(key)?;
+        Some(self.reads.record(&self.stored, db, current))
     }
 
     /// Returns the collection at `found`, or `None` for a string.
     #[inline(always)]
     #[must_use]
     pub fn collection(&self, db: StrongDb, found: Found) -> Option<Collection<'_>> {
-        let database = self.database(db);
-        let collection = database.collection(&database.encoded(found).record(), &self.reads.reader);
-        collection.or_else(|| self.cold_collection(db, found))
-    }
-
-    #[cold]
-    fn cold_collection(&self, db: StrongDb, found: Found) -> Option<Collection<'_>> {
-        self.header(db, found).kind().and_then(|_| Collection::packed(&self.record(db, found)))
+        self.database(db).collection(&self.record(db, found), &self.reads.reader)
     }
 
     /// Returns the collection of a key, expired or not.

@@ -205,6 +205,11 @@ impl Stored {
         self.cold.bytes
     }
 
+    #[inline(always)]
+    pub(super) const fn has_stubs(&self) -> bool {
+        self.cold.stubs > 0
+    }
+
     pub(super) const fn hot_bytes(&self) -> u64 {
         self.totals.resident_bytes - self.cold.bytes
     }

@@ -61,9 +61,7 @@ impl<'a> Replaying<'a> {
             record.value = None;
         }
         self.node.recover(entry);
-        if let Some(limit) = self.hot_limit
-            && !planted(Mutant::LoadsWithoutSpilling)
-        {
+        if let Some(limit) = self.hot_limit {
             spill::follow_replay(self.node, limit);
         }
         free_garbage(self.node);

@@ -91,9 +91,7 @@ pub(super) fn on_measured(node: &mut Node, now: Instant) {
 /// Spills at the end of a turn (D3), and follows what that has achieved.
 #[inline(never)]
 pub(super) fn end_turn(node: &mut Node) {
-    if !(planted(Mutant::LoadsWithoutSpilling) && node.strong.replicator.is_loading_snapshot()) {
-        balance(node, hot_limit(node));
-    }
+    balance(node, hot_limit(node));
     if usable_spill(node) != node.capacity.budget.usable_spill {
         node.follow_data_limit();
         node.capacity.watch.is_on |= node.capacity.budget.has_news();

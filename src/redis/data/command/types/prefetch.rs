@@ -9,6 +9,7 @@ use crate::{
     store::{
         Key,
         sequence::Prefetch,
+        spill::Reader,
         strong::{Kind, StrongDb, Tables},
     },
 };
@@ -28,6 +29,8 @@ pub(crate) fn members<'r>(
     requests: impl Iterator<Item = (&'r Spec, Args<'r>, Key<'r>)>,
 ) {
     let (mut prefetch, mut last, mut large, mut popped) = (Prefetch::default(), None, None, 0);
+    // Trees with cold leaves are not prefetched, so this stays empty.
+    let reader = &Reader::default();
     for (called, args, key) in requests {
         if last.replace(key.hash()) != Some(key.hash()) {
             (large, popped) = (tables.keys.large_tree(db, key), 0);
@@ -35,7 +38,7 @@ pub(crate) fn members<'r>(
         let Some((head, tree)) = large else { continue };
         let Some(seed) = head.seed else { continue };
         if head.kind == Kind::SortedSet {
-            sorted_sets::prefetch((called, args), (tree, seed), &mut popped, &mut prefetch);
+            sorted_sets::prefetch((called, args), (tree, seed, reader), &mut popped, &mut prefetch);
         } else if let Some(member) =
             args.get(2).filter(|member| member.len() <= PREFETCHED_SIZE_MAX)
         {

@@ -11,13 +11,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{
-    change::StrongDb,
-    collection::Kind,
-    database::Found,
-    keys::{EditTarget, Keys},
-    stub::is_stub,
-};
+use super::{change::StrongDb, collection::Kind, database::Found, keys::Keys, stub::is_stub};
 use crate::{key::Key, sequence::Tree, spill::SpillFile};
 use balancer::Balancer;
 use base::record::{Record, Version};
@@ -91,17 +85,12 @@ impl Spilling {
         }
     }
 
-    /// Does [`Tables::edited`](super::Tables::edited) for a key that has no hot collection.
-    #[cold]
-    pub(super) fn load_collection(
-        &mut self,
-        keys: &mut Keys,
-        db: StrongDb,
-        key: Key<'_>,
-    ) -> Option<EditTarget> {
-        keys.find_header(db, key)?.1.kind()?;
-        self.find_hot(keys, db, key);
-        keys.edited(db, key)
+    /// Loads the record of a key, if that is a cold collection.
+    #[inline(never)]
+    pub(super) fn load_collection(&mut self, keys: &mut Keys, db: StrongDb, key: Key<'_>) {
+        if keys.find_header(db, key).is_some_and(|(_, it)| it.is_cold() && it.kind().is_some()) {
+            self.find_hot(keys, db, key);
+        }
     }
 
     /// Notes a record that is being stored. If it refers to a tree, that must be in its database.

@@ -319,3 +319,19 @@ fn the_leaves_that_a_snapshot_shares_are_spilled_after_it() {
     while tables.balance() {}
     assert!(tables.hot_memory() <= 3 << 20);
 }
+
+#[test]
+fn removing_any_range_of_a_deep_tree_keeps_its_counts() {
+    let (rng, (mut full, ..)) = (&mut Rng::new(1), spilling(SMALL, 0));
+    edit_list(&mut full, |edit| (0..3000).for_each(|_| edit.push(&[&[7; 2100]])));
+    for _ in 0..40 {
+        let (mut tables, mut len) = (full.clone(), 3000);
+        while len > 2 {
+            let start = rng.below(len as u64 - 1) as usize;
+            let count = 1 + rng.below((len - start - 1).min([40, 1500][len % 2]) as u64) as usize;
+            edit_list(&mut tables, |edit| edit.remove(start..start + count));
+            tables.check();
+            len -= count;
+        }
+    }
+}

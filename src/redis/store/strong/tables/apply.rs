@@ -57,9 +57,7 @@ impl Tables {
                     _ => self.apply_at(change, change.key().and_then(|_| hashed.next())),
                 }
             }
-            if !planted(Mutant::LoadsWithoutSpilling) {
-                self.balance();
-            }
+            self.balance();
         }
         true
     }

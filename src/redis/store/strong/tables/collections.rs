@@ -33,12 +33,10 @@ impl Tables {
     /// holds a string.
     #[inline(always)]
     pub fn edited(&mut self, db: StrongDb, key: Key<'_>) -> Option<EditTarget> {
-        match self.keys.edited(db, key) {
-            None if self.spilling.file().is_some() => {
-                self.spilling.load_collection(&mut self.keys, db, key)
-            }
-            target => target,
+        if self.keys.stored.has_stubs() {
+            self.spilling.load_collection(&mut self.keys, db, key);
         }
+        self.keys.edited(db, key)
     }
 
     /// Stores a new collection. Returns its encoded record, and whether that contains the elements that `steps` create.

@@ -14,7 +14,11 @@ use super::{
     spilling::{Round, Spilling},
 };
 use crate::{key::Key, sequence::Tree};
-use base::{record::Version, time::Instant};
+use base::{
+    probe::{Mutant, planted},
+    record::Version,
+    time::Instant,
+};
 use search::Cursors;
 
 mod apply;
@@ -121,7 +125,7 @@ impl Tables {
     /// exceed their limit. Returns whether another call would spill more.
     #[inline(always)]
     pub fn balance(&mut self) -> bool {
-        if self.spilling.file().is_none() {
+        if self.spilling.file().is_none() || planted(Mutant::LoadsWithoutSpilling) {
             return false;
         }
         let others = self.memory() - self.keys.totals().resident_bytes;

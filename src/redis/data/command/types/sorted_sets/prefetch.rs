@@ -19,11 +19,10 @@ use base::proto::Args;
 /// Adds the places of a request to `prefetch`. `popped` counts the members that the requests before it will pop.
 pub(in crate::command::types) fn prefetch<'t>(
     (called, args): (&Spec, Args<'_>),
-    (tree, seed): (&'t Tree, u64),
+    (tree, seed, reader): (&'t Tree, u64, &Reader),
     popped: &mut usize,
     prefetch: &mut Prefetch<'t>,
 ) {
-    let reader = &Reader::default();
     let set = SortedSet { all: Sequence::Tree(tree, reader), seed: Some(seed) };
     let member = match called.name {
         "zadd" | "zincrby" => word(args, args.len() - 1),
