@@ -9,13 +9,16 @@ use sim::{
 /// The number of cases in which each bug must show at least once.
 const CASES: usize = 30;
 
-/// Checks that each bug makes some case with this ending fail, which passes without it.
-fn assert_found(ending: SpillEnding, bugs: &[(Mutant, &str)]) {
+/// Returns cases that have only spilling, and this ending.
+fn with_ending(ending: SpillEnding) -> Vec<Case> {
     let options =
         Options { without: Features::of(Feature::ALL), ..Options::with(&[Feature::Spill]) };
     let has_it = |case: &Case| case.spill.as_ref().is_some_and(|it| it.ending == Some(ending));
-    let cases = (0..).map(|seed| Case::draw_with(seed, options)).filter(has_it);
-    let cases = Vec::from_iter(cases.take(CASES));
+    (0..).map(|seed| Case::draw_with(seed, options)).filter(has_it).take(CASES).collect()
+}
+
+/// Checks that each bug makes one of the cases fail, which passes without it.
+fn assert_found(cases: &[Case], bugs: &[(Mutant, &str)]) {
     let failure = |case: &Case, mutant| {
         plant(mutant);
         let failure = run_case(case, Simulator::Event, false).failure;
@@ -32,13 +35,12 @@ fn assert_found(ending: SpillEnding, bugs: &[(Mutant, &str)]) {
 #[test]
 fn the_bugs_of_the_store_are_found() {
     assert_found(
-        SpillEnding::Backlog,
+        &with_ending(SpillEnding::Backlog),
         &[
             (Mutant::SnapshotEmitsStub, ""),
             (Mutant::SpillCountsAsChange, ""),
             (Mutant::LoadsWithoutSpilling, "hot bytes"),
             (Mutant::UndoForgetsPage, ""),
-            (Mutant::SnapshotForgetsPage, ""),
             (Mutant::ReadsAreFree, "has waited"),
             (Mutant::IgnoresPageChecksum, "goes on after it has read a bad page"),
             (Mutant::DropsUnwrittenPage, "without a fault"),
@@ -49,10 +51,27 @@ fn the_bugs_of_the_store_are_found() {
 #[test]
 fn the_bugs_in_the_rules_for_different_settings_are_found() {
     assert_found(
-        SpillEnding::ForgottenSetting,
+        &with_ending(SpillEnding::ForgottenSetting),
         &[
-            (Mutant::IgnoresSmallestSpill, "smallest max-spill"),
+            (Mutant::IgnoresSmallestSpill, "max-spill"),
             (Mutant::EvictsForMissingSpill, "evicts keys"),
         ],
     );
+}
+
+/// A key must change during a snapshot, and other features take more of those.
+#[test]
+fn a_snapshot_that_misses_a_changed_cold_key_is_found() {
+    let without = Features::of(&[Feature::Shards, Feature::Following]);
+    let options = Options { without, ..Options::with(&[Feature::Spill]) };
+    let cases =
+        Vec::from_iter((30..30 + 5 * CASES as u64).map(|seed| Case::draw_with(seed, options)));
+    assert_found(&cases, &[(Mutant::SnapshotForgetsPage, "has other")]);
+}
+
+#[test]
+fn a_full_cache_keeps_a_member_with_less_max_spill_while_eviction_lags() {
+    for case in with_ending(SpillEnding::ForgottenSetting) {
+        assert!(run_case(&case, Simulator::Event, false).failure.is_none(), "seed {}", case.seed);
+    }
 }

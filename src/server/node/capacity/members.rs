@@ -21,6 +21,8 @@ const STAYING_PART: u64 = 10;
 /// Like [`STAYING_PART`], for a member that joins, returns or has a lower limit than before. It admits a machine with
 /// slightly less memory to a full cache.
 const ENTERING_PART: u64 = 32;
+/// Like [`STAYING_PART`], of `max-memory` and `max-spill` together. It is twice what eviction may fall behind.
+const LAG_PART: u64 = 4;
 /// How long a peer's [`Usage`] counts. A member that has disconnected renews it with each attempt to dial.
 const USAGE_VALID: Millis = Millis(10_000);
 
@@ -51,7 +53,13 @@ impl MemberLimits {
         };
         let has_memory_max = self.memory_max > 0 && self.spill_max < largest_spill;
         let memory = if has_memory_max { of_process.min(self.memory_max) } else { of_process };
-        Share { memory, spill: self.spill_max }
+        // Under `max-memory` eviction may lag further than the process would bear.
+        let of_cache =
+            if memory < of_process { memory.saturating_add(self.spill_max) / LAG_PART } else { 0 };
+        let staying = (memory / STAYING_PART)
+            .max(of_cache)
+            .min((of_process - memory).saturating_add(of_process / STAYING_PART));
+        Share { memory, spill: self.spill_max, staying }
     }
 }
 
@@ -60,6 +68,8 @@ impl MemberLimits {
 pub(crate) struct Share {
     memory: u64,
     spill: u64,
+    /// The bytes by which the data may exceed both at a member that the cluster goes by.
+    staying: u64,
 }
 
 impl Share {
@@ -69,8 +79,8 @@ impl Share {
 
     /// Whether `bytes` of data are too many.
     pub(crate) fn is_exceeded_by(self, bytes: u64, is_entering: bool) -> bool {
-        let part = if is_entering { ENTERING_PART } else { STAYING_PART };
-        let tolerance = if planted(Mutant::DropsFullMember) { 0 } else { self.memory / part };
+        let usual = if is_entering { self.memory / ENTERING_PART } else { self.staying };
+        let tolerance = if planted(Mutant::DropsFullMember) { 0 } else { usual };
         bytes > self.total().saturating_add(tolerance)
     }
 }
