@@ -12,11 +12,7 @@ use crate::{
         spill::{hot_high, hot_max, is_far_above},
     },
 };
-use base::{
-    probe::{Mutant, planted},
-    record::NodeId,
-    time::Instant,
-};
+use base::{record::NodeId, time::Instant};
 use data::store::spill::SpillFile;
 
 /// Maximum number of batches that are spilled at a time. They hold as much as a turn can write.
