@@ -88,17 +88,26 @@ impl RecordPages {
         &self.all[&stub.page].page
     }
 
-    /// Like [`RecordPages::page`], for a read. Reads ahead if the page before it has just been read.
+    /// Like [`RecordPages::page`], for a read. Reads ahead if a page beside it has just been read.
     pub(super) fn page_to_read(&self, stub: Stub) -> &Page {
-        let page = self.page(stub);
-        if stub.page.is_multiple_of(READ_AHEAD_PERIOD) && !page.was_read(stub.page) {
-            // A queue's workers have deleted or loaded the records of the pages that they have passed.
-            let before = self.all.range(..stub.page).next_back().map(|(number, _)| *number);
-            if page.was_read(stub.page - 1) || before.is_some_and(|number| page.was_read(number)) {
-                let next = self.all.range(stub.page..).take(READ_AHEAD_PAGES);
-                Page::hint(next.map(|(_, next)| &*next.page));
-            }
+        let (page, number) = (self.page(stub), stub.page);
+        if !number.is_multiple_of(READ_AHEAD_PERIOD) || page.was_read(number) {
+            return page;
         }
+        let (earlier, later) = (self.all.range(..number).rev(), self.all.range(number + 1..));
+        // A queue's workers have deleted or loaded the records of the pages that they have passed.
+        let was_read = |next: u64, kept: Option<(&u64, _)>| {
+            page.was_read(next) || kept.is_some_and(|(number, _)| page.was_read(*number))
+        };
+        let mut ahead = if was_read(number - 1, earlier.clone().next()) {
+            Vec::from_iter(later.take(READ_AHEAD_PAGES))
+        } else if was_read(number + 1, later.clone().next()) {
+            Vec::from_iter(earlier.take(READ_AHEAD_PAGES))
+        } else {
+            return page;
+        };
+        ahead.sort_unstable_by_key(|(number, _)| **number);
+        Page::hint(ahead.into_iter().map(|(_, own)| &*own.page));
         page
     }
 

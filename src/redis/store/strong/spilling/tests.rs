@@ -335,3 +335,18 @@ fn removing_any_range_of_a_deep_tree_keeps_its_counts() {
         }
     }
 }
+
+#[test]
+fn records_are_read_ahead_in_both_directions_and_not_at_random() {
+    let hinted = |order: fn(usize) -> usize| {
+        let (mut tables, file, scratch) = spilling(SpillSizes::DEFAULT, 1 << 20);
+        (0..20_000).for_each(|number| set(&mut tables, number, 1000));
+        for number in (0..20_000).map(order) {
+            assert!(tables.keys.get(DB, &number.to_be_bytes()).is_some());
+            tables.balance();
+        }
+        scratch.hinted() / (file.stats().reads * SpillSizes::DEFAULT.page_size as u64)
+    };
+    assert!(hinted(|at| at) >= 3 && hinted(|at| 19_999 - at) >= 3);
+    assert_eq!(hinted(|at| at * 7919 % 20_000), 0);
+}
