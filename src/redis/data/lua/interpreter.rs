@@ -128,17 +128,16 @@ pub(super) fn with<T>(
 ) -> Result<T, String> {
     INTERPRETERS.with_borrow_mut(|both| {
         let kept = &mut both[kind as usize];
-        let interpreter = match kept {
+        // An unwinding drops the interpreter, which it may have left in any state.
+        let mut interpreter = match kept.take() {
             Some(interpreter) => interpreter,
-            None => kept.insert(Interpreter::new(kind).map_err(|error| format!("ERR {error}"))?),
+            None => Interpreter::new(kind).map_err(|error| format!("ERR {error}"))?,
         };
         let (result, is_fit) = budget::spend(budget, || {
-            let result = budget::error().map_or_else(|| work(interpreter), Err);
+            let result = budget::error().map_or_else(|| work(&mut interpreter), Err);
             (result, interpreter.clean_up().unwrap_or(false))
         });
-        if !is_fit {
-            *kept = None;
-        }
+        *kept = is_fit.then_some(interpreter);
         result
     })
 }
