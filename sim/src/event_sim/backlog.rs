@@ -407,10 +407,16 @@ impl Run<'_, '_> {
         if node == id {
             let select = encode_requests(&[SELECT.to_owned()]);
             world.net.transmit(end, Segment::Bytes([&select, bytes].concat()));
-            let until_us = world.net.now_us + world.case.config.timeout_ms() * 1000;
+            let timeout_us = world.case.config.timeout_ms() * 1000;
+            let mut until_us = world.net.now_us + timeout_us;
             while replies.is_none() && world.net.now_us <= until_us && !world.net.is_dead(end) {
                 step(world)?;
-                received.extend(world.net.read(end, usize::MAX));
+                let more = world.net.read(end, usize::MAX);
+                // With a small `output_pause`, every few replies take a round trip. The timeout is for one request.
+                if !more.is_empty() {
+                    until_us = world.net.now_us + timeout_us;
+                }
+                received.extend(more);
                 replies = several(&received, 1 + count).map(|(replies, _)| replies);
             }
         }

@@ -74,3 +74,12 @@ fn a_full_cache_keeps_a_member_with_less_max_spill_while_eviction_lags() {
         assert!(run_case(&case, Simulator::Event, false).failure.is_none(), "seed {}", case.seed);
     }
 }
+
+/// All nodes of a simulation share the thread's Lua interpreter, through which the exit unwinds.
+#[test]
+fn an_exit_inside_a_script_does_not_affect_the_scripts_of_other_nodes() {
+    assert!(
+        crate::regressions::failure(include_str!("regressions/bad_page_inside_a_script.json"))
+            .is_none()
+    );
+}
