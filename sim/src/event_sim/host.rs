@@ -11,7 +11,7 @@ use super::{
     disk::Drive,
     dumps::{DumpFiles, PARTS_AT_STOP},
     net::{Call, Caller, EndId, Event, Net, Owner},
-    scratch::{Spilling, serve},
+    scratch::{Spilling, serve, stop_if_exited},
     stop::Phase,
 };
 use crate::{
@@ -689,6 +689,7 @@ impl Transport for Wires<'_> {
     }
 
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {
+        stop_if_exited();
         match self.links.get(link.index()) {
             Some(Some(end)) => {
                 self.lowest = self.lowest.min(self.net.caller(*end));

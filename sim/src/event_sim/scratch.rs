@@ -43,6 +43,13 @@ pub(super) fn serve(call: impl FnOnce()) -> bool {
     }
 }
 
+/// Unwinds again if a script has caught the exit of the running node. Its sockets and its disk call this first.
+pub(super) fn stop_if_exited() {
+    if CALLER.get() == Caller::ExitedNode {
+        resume_unwind(Box::new(()));
+    }
+}
+
 /// How the node of a host spills.
 #[derive(Debug, Default)]
 pub(super) struct Spilling {

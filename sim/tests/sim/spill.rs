@@ -75,9 +75,9 @@ fn a_full_cache_keeps_a_member_with_less_max_spill_while_eviction_lags() {
     }
 }
 
-/// All nodes of a simulation share the thread's Lua interpreter, through which the exit unwinds.
+/// The simulated exit unwinds, and Lua catches that.
 #[test]
-fn an_exit_inside_a_script_does_not_affect_the_scripts_of_other_nodes() {
+fn a_node_that_exits_inside_a_script_sends_nothing_more() {
     assert!(
         crate::regressions::failure(include_str!("regressions/bad_page_inside_a_script.json"))
             .is_none()

@@ -11,6 +11,7 @@ use super::{
     Drive,
     requests::{Job, Part},
 };
+use crate::event_sim::scratch::stop_if_exited;
 
 /// Maximum number of checkpoint parts that may be queued for the disk.
 const PARTS_MAX: usize = 4;
@@ -21,6 +22,7 @@ impl Storage for Drive {
     }
 
     fn append(&mut self, append: Append<'_>) -> Appended {
+        stop_if_exited();
         let at_once_us = self.takes_at_once(&append);
         let Append { batch, entries, sync, rotate } = append;
         let entries = std::mem::take(entries);
@@ -40,6 +42,7 @@ impl Storage for Drive {
     }
 
     fn write_checkpoint(&mut self, part: CheckpointPart<'_>) {
+        stop_if_exited();
         self.asked.1 |= self.parts.is_empty();
         self.parts.push_back(match part {
             CheckpointPart::Begin { .. } => Part::Begin,
