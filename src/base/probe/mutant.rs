@@ -342,7 +342,7 @@ named! {
         SnapshotEmitsStub => "snapshot_emits_stub",
         /// D2: a record gets a new version when it is loaded from the scratch file.
         SpillCountsAsChange => "spill_counts_as_change",
-        /// D3: a node that applies entries or loads a snapshot spills nothing meanwhile.
+        /// D3: a node never spills what has become hot.
         LoadsWithoutSpilling => "loads_without_spilling",
         /// D4: undo does not restore a cold record.
         UndoForgetsPage => "undo_forgets_page",

@@ -28,7 +28,7 @@ const FLAGS: [&str; 6] =
     ["--max-process-memory", "128mb", "--max-spill", "512mb", "--fsync", "everysec"];
 const TOOL_TIME_MAX: Duration = Duration::from_secs(180);
 const JOB_SIZE: usize = 10_000;
-/// So many jobs exceed the limit of the process.
+/// The number of jobs, which together exceed the limit of the process.
 const JOBS: usize = 15_000;
 /// The imitated medium has cached none of the first hundred of so many jobs.
 const UNCACHED_JOBS: usize = 2000;

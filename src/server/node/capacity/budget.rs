@@ -17,7 +17,7 @@ use super::{members::MemberMemory, neighbours::Neighbours, reclaim::Lack};
 
 /// A change of the free memory by the room divided by this is reported at once.
 const NEWS_PART: u64 = 8;
-/// So is a change of the data's limit by the limit of the process divided by this, while values can't be spilled.
+/// With `max-spill`, a change of the data's limit by more than the process's limit divided by this is reported at once.
 const SPILL_NEWS_PART: u64 = 64;
 /// Memory that is freed stays resident for a while. Only what has been resident for this long counts as needed.
 const SETTLING: Millis = Millis(2000);
