@@ -84,6 +84,8 @@ fn hash_tag(key: &[u8]) -> &[u8] {
         && !(has_brace(*first) | has_brace(*last))
     {
         return key;
+    } else if key.len() < 8 && key.iter().all(|byte| *byte != b'{') {
+        return key;
     }
     let Some(open) = memchr::memchr(b'{', key) else { return key };
     let inside = &key[open + 1..];

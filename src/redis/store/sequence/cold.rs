@@ -9,6 +9,7 @@ use super::{
     edit::Step,
     leaf::Leaf,
     pack::{self, Pack},
+    search::Probe,
     tree::{Child, ColdLeaf, Node, Tree, child_with, start},
 };
 use crate::spill::{Page, Reader, SpillFile};
@@ -97,6 +98,18 @@ impl Tree {
         reader: &'a Reader,
     ) -> Pack<'a> {
         Pack::of(reader.borrow(self.page_to_read(node, first)))
+    }
+
+    /// Ends [`Tree::seek`] in a cold leaf.
+    #[cold]
+    pub(super) fn seek_in_cold<'a>(
+        &self,
+        (node, first): (&Node, usize),
+        probe: Probe<'_>,
+        reader: &'a Reader,
+    ) -> ((Pack<'a>, usize), usize) {
+        let pack = self.borrow_leaf(node, first, reader);
+        ((pack, first), pack.rank_of(probe))
     }
 
     /// Like [`Tree::borrow_leaf`], but `reader` does not keep the page.
@@ -315,8 +328,7 @@ fn spill_leaves<'n>(
     let nodes = nodes.filter(|node| matches!(node, Node::Leaf(leaf) if can_spill(leaf)));
     let nodes = Vec::from_iter(nodes);
     let size: usize = nodes.iter().map(|node| node.size().all).sum();
-    // The new leaves of a queue are not shared. They wait until they are worth a write.
-    if size == 0 || (skips_shared && size < file.sizes.batch_size / 4) {
+    if size == 0 {
         return Some(0);
     }
     let contents = nodes.iter().filter_map(|node| match &**node {

@@ -139,14 +139,12 @@ impl Descent<'_> {
     /// Prefetches the parts of the node that are read first.
     #[inline(always)]
     fn prefetch_node(&self) {
-        match self.node {
-            Node::Branch(children, _) => {
-                let (at, last) = (self.guess.among(children.len()), children.len() - 1);
-                let some = [at, at.saturating_sub(1), at + 1, at + 2, 0, last];
-                some.into_iter().for_each(|at| prefetch_index(&children[..], at));
-            }
-            Node::Cold(_) => {}
-            Node::Leaf(leaf) => leaf.prefetch_ends(),
+        if let Node::Branch(children, _) = self.node {
+            let (at, last) = (self.guess.among(children.len()), children.len() - 1);
+            let some = [at, at.saturating_sub(1), at + 1, at + 2, 0, last];
+            some.into_iter().for_each(|at| prefetch_index(&children[..], at));
+        } else if let Node::Leaf(leaf) = self.node {
+            leaf.prefetch_ends();
         }
     }
 }

@@ -206,28 +206,21 @@ impl Tree {
         reader: &'a Reader,
     ) -> ((Pack<'a>, usize), usize) {
         let (mut node, mut ranks, mut prefixes) = (&self.root, 0..self.len(), 0..u64::MAX);
-        loop {
-            let guess = probe.guess(&prefixes);
-            let children = match node {
-                Node::Branch(children, _) => &children[..],
-                Node::Cold(_) => {
-                    let pack = self.borrow_leaf(node, ranks.start, reader);
-                    return ((pack, ranks.start), pack.rank_of(probe));
-                }
-                Node::Leaf(leaf) => {
-                    let own = leaf.rank_of(probe, (guess, ranks.len()));
-                    return ((leaf.pack(), ranks.start), own);
-                }
-            };
+        while let Node::Branch(children, _) = node {
+            let children = &children[..];
             let at = child_among(
                 children,
-                (guess, &mut prefixes),
+                (probe.guess(&prefixes), &mut prefixes),
                 #[inline(always)]
                 |child| probe.is_above(child.prefix, || child.node.first(reader)),
             );
             node = &children[at].node;
             ranks = ranks.start + start(children, at)..ranks.start + children[at].end;
         }
+        let Node::Leaf(leaf) = node else {
+            return self.seek_in_cold((node, ranks.start), probe, reader);
+        };
+        ((leaf.pack(), ranks.start), leaf.rank_of(probe, (probe.guess(&prefixes), ranks.len())))
     }
 
     /// Returns the number of bytes allocated for the leaves and for the branches' lists of children.
@@ -382,7 +375,7 @@ impl Node {
     /// Inserts an element. If that splits this node, returns the new nodes that follow it.
     fn insert(&mut self, at: usize, element: &[u8], is_at_an_end: bool) -> Vec<Self> {
         let (children, size) = match self {
-            Self::Branch(children, size) => (Arc::make_mut(children), size),
+            Self::Branch(children, size) => (unshared(children), size),
             Self::Cold(_) => not_loaded(),
             Self::Leaf(leaf) => {
                 if leaf.insert(at, element, is_at_an_end) {
@@ -413,7 +406,7 @@ impl Node {
     fn overwrite(&mut self, at: usize, element: &[u8]) -> bool {
         match self {
             Self::Branch(children, _) => {
-                let children = Arc::make_mut(children);
+                let children = unshared(children);
                 let child_index = child_with(children, at);
                 let (own, child) = (at - start(children, child_index), &mut children[child_index]);
                 let fits = child.node.overwrite(own, element);
@@ -430,7 +423,7 @@ impl Node {
     /// Removes a range of elements. Returns the number of bytes by which the node's leaves have shrunk.
     fn remove(&mut self, mut some: Range<usize>, pruned: &mut Pruned) -> usize {
         let (children, whole) = match self {
-            Self::Branch(children, size) => (Arc::make_mut(children), size),
+            Self::Branch(children, size) => (unshared(children), size),
             Self::Cold(_) => not_loaded(),
             Self::Leaf(leaf) => return leaf.remove(some),
         };
@@ -458,6 +451,19 @@ impl Node {
         *whole -= size;
         size
     }
+}
+
+/// Like `Arc::make_mut`, whose usual case is not inlined.
+#[inline(always)]
+fn unshared(children: &mut Arc<Children>) -> &mut Children {
+    #[cold]
+    fn copy(children: &mut Arc<Children>) {
+        Arc::make_mut(children);
+    }
+    if Arc::strong_count(children) > 1 {
+        copy(children);
+    }
+    Arc::get_mut(children).expect("a branch has no weak references")
 }
 
 #[cold]

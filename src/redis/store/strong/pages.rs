@@ -14,12 +14,10 @@ use base::record::Encoded;
 
 /// Maximum number of records in a page: one for each bit of a snapshot's mask.
 pub(super) const RECORDS_MAX: usize = u64::BITS as usize;
-/// Number of pages that are read ahead of a client that reads them in order.
-const READ_AHEAD_PAGES: usize = 16;
-/// The same for a snapshot.
-const SNAPSHOT_AHEAD_PAGES: usize = 64;
-/// Pages are read ahead once in this many reads, because each time takes a system call.
-const READ_AHEAD_PERIOD: u64 = 4;
+/// Number of pages that are read ahead of a client that reads them in order, or of a snapshot.
+const READ_AHEAD_PAGES: usize = 64;
+/// Pages are read ahead once in this many reads, because each time takes a system call and a request to the disk.
+const READ_AHEAD_PERIOD: u64 = 16;
 
 /// The pages of one database, by their numbers.
 #[derive(Clone, Debug, Default)]
@@ -153,8 +151,7 @@ impl MarkedPages {
     }
 
     /// Passes the next marked record to `show`, which returns its cost. Returns that and the cost of reading its page,
-    /// or
-    /// `None` if no record is left.
+    /// or `None` if no record is left.
     pub(super) fn take(
         &mut self,
         show: impl FnOnce(StrongDb, Encoded<'_>) -> usize,
@@ -162,10 +159,8 @@ impl MarkedPages {
         let (db, bytes, mask, unmarked) = match self.current.take() {
             Some((db, bytes, mask)) => (db, bytes, mask, 0),
             None => {
-                if self.taken.is_multiple_of(SNAPSHOT_AHEAD_PAGES as u64 / READ_AHEAD_PERIOD) {
-                    Page::hint(
-                        self.all.values().take(SNAPSHOT_AHEAD_PAGES).map(|(page, _)| &**page),
-                    );
+                if self.taken.is_multiple_of(READ_AHEAD_PERIOD) {
+                    Page::hint(self.all.values().take(READ_AHEAD_PAGES).map(|(page, _)| &**page));
                 }
                 let ((_, db), (page, mask)) = self.all.pop_first()?;
                 let bytes = page.read();

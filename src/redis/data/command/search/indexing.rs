@@ -26,6 +26,8 @@ const KEY_STEPS: usize = 4;
 const FOUND_STEPS: usize = 1024;
 /// Reading a JSON document copies this many bytes in a step.
 const COPIED_PER_STEP: usize = 16;
+/// A step takes about this long. Waiting for a cold document counts at that rate (D7).
+const NANOS_PER_STEP: u64 = 256;
 /// A scan finds at most this many keys before they are indexed.
 const FOUND_MAX: usize = 64;
 
@@ -252,8 +254,11 @@ impl Keys<'_> {
             else {
                 return if self.has_more(index) { Progress::Paused } else { Progress::Done };
             };
+            let waited = || self.tables.spilling.file().map_or(0, |file| file.waited_nanos());
+            let before = waited();
             let progress =
                 Key { key: &key, wall_ms, is_resumed }.index(self.tables, index, work, room);
+            work.spend(((waited() - before) / NANOS_PER_STEP) as usize);
             if progress != Progress::Done {
                 index.unfinished = Some((key, wall_ms));
                 return progress;

@@ -2,7 +2,7 @@
 
 use super::host::{Ask, Host, LEADER, Ran, store};
 use crate::{
-    command::Spec,
+    command::{Spec, search},
     export::{FileOptions, RdbWriter},
     store::strong::StrongDb,
     tx::{
@@ -14,7 +14,7 @@ use base::{
     buffer::OutBuf,
     probe::{Mutant, plant},
     proto::{Stored, Style, reply::ReplyWriter},
-    time::Millis,
+    time::{Instant, Millis, Now},
 };
 
 const LEN: usize = 4000;
@@ -178,4 +178,19 @@ fn a_pipeline_pauses_once_it_has_waited_for_the_file() {
     requests.run(0, &mut tx, &mut host.lua, replies, |_, _, _| true);
     let waited = tx.peek_tables().spilling.file().expect("a file").waited_nanos();
     assert!((5_000_000..5_500_000).contains(&waited), "{waited}");
+}
+
+#[test]
+fn a_slice_of_indexing_ends_once_it_has_waited_for_the_file() {
+    let mut host = Host::new(4, 1);
+    (0..LEN).for_each(|number| _ = host.lead(&ask(&format!("HSET {number} text {}", job(number)))));
+    host.tables.forget_undo(host.tables.savepoint());
+    let mut host = host.cold();
+    host.lead(&ask("FT.CREATE index SCHEMA absent NUMERIC"));
+    let waited = |host: &Host| host.tables.spilling.file().expect("a file").waited_nanos();
+    let (before, now) = (waited(&host), Now { mono: Instant::ZERO, wall_ms: host.wall_ms });
+    search::run_turn(&mut host.tables, now, 1 << 20, (None, usize::MAX));
+    // The scan takes 1,024 steps for each document, and a read about 400.
+    let reads = (waited(&host) - before) / 100_000;
+    assert!((1..800).contains(&reads), "{reads}");
 }

@@ -4,7 +4,10 @@
 //! 2. The keys that were written longest ago, except those of the latest writes.
 //! 3. Other large trees that are being changed, and only well above the limit: each change would read a random leaf.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::write_order::{Write, WriteOrder};
 use crate::{
@@ -44,8 +47,9 @@ pub(super) struct Balancer {
     /// The trees of the first and of the third kind, as (slab key of the database, number of the tree). A tree may have
     /// been deleted or replaced since, which does no harm.
     busy: [BTreeSet<(usize, usize)>; 2],
-    /// The trees of the first kind whose hot leaves a snapshot shares. They wait for its end.
-    shared: BTreeSet<(usize, usize)>,
+    /// The trees of the first kind whose hot leaves a snapshot shares, and the bytes by which each has grown since.
+    /// They wait for its end, or until their new leaves are worth a write.
+    shared: BTreeMap<(usize, usize), usize>,
     /// The hot bytes at the end of the last round.
     last_hot: u64,
     /// Whether the file has refused a write since the limit was last set.
@@ -132,6 +136,13 @@ impl Balancer {
         if !self.order.renew_last(write) {
             self.push(write);
         }
+        if let Some(grown) = self.shared.get_mut(&(at.0, number)) {
+            *grown += growth;
+            if *grown < sizes.batch_size {
+                return;
+            }
+            self.shared.remove(&(at.0, number));
+        }
         if growth > 0 {
             let is_read_in_order = matches!(kind, Kind::List | Kind::Stream);
             self.busy[usize::from(!is_read_in_order)].insert((at.0, number));
@@ -192,7 +203,7 @@ impl Balancer {
     /// Spills some leaves of a tree in `busy[kind]`.
     fn spill_busy(&mut self, kind: usize, stored: &mut Stored, skips_shared: bool) -> Progress {
         if !skips_shared && !self.shared.is_empty() {
-            self.busy[0].append(&mut self.shared);
+            self.busy[0].extend(std::mem::take(&mut self.shared).into_keys());
         }
         while let Some(&(slab_key, number)) = self.busy[kind].first() {
             let tree = stored.try_held(slab_key).and_then(|database| database.trees.get(number));
@@ -200,7 +211,7 @@ impl Balancer {
                 let how = Spill { file: &self.file, skips_shared };
                 match stored.spill_tree(slab_key, number, how) {
                     None => return Progress::Refused,
-                    Some(0) if skips_shared => _ = self.shared.insert((slab_key, number)),
+                    Some(0) if skips_shared => _ = self.shared.insert((slab_key, number), 0),
                     Some(0) => {}
                     Some(_) => return Progress::Made,
                 }

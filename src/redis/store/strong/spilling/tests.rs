@@ -304,6 +304,21 @@ fn values_stay_hot_while_the_file_is_full() {
     assert!(tables.keys.headers().all(|(_, header)| header.is_cold()) && !file.stats().is_full);
 }
 
+/// Hot leaves that stayed behind would be searched again after each push.
+#[test]
+fn a_queue_that_grows_during_a_snapshot_spills_all_its_new_leaves() {
+    let (mut tables, ..) = spilling(SpillSizes::DEFAULT, u64::MAX);
+    edit_list(&mut tables, |edit| (0..4000).for_each(|_| edit.push(&[&[7; 1000]])));
+    let snapshot = tables.begin_snapshot();
+    tables.read_snapshot(snapshot, 1000, |_| {});
+    tables.spilling.set_hot_max(3 << 20);
+    for _ in 0..10_000 {
+        edit_list(&mut tables, |edit| edit.push(&[&[7; 1000]]));
+        tables.balance();
+    }
+    assert!(tables.keys.cold_memory() > 9_500_000, "{}", tables.keys.cold_memory());
+}
+
 #[test]
 fn the_leaves_that_a_snapshot_shares_are_spilled_after_it() {
     let (mut tables, ..) = spilling(SpillSizes::DEFAULT, u64::MAX);
