@@ -29,9 +29,10 @@ deletes all keys of the databases that are imported into.
 
 Any node of a Redis Cluster stands for all its primaries.
 
-With --follow the source may also be a Sentinel, and must allow PSYNC. List all nodes in --at. The
-databases must be empty: --follow --replace-all empties them and exits, so run that once by hand
-first. A source or cluster that becomes unreachable is tried again for as long as --timeout.
+With --follow the source may also be a Sentinel. If it forbids PSYNC, as managed services do, its
+notify-keyspace-events must be AKE. List all nodes in --at. The databases must be empty: --follow
+--replace-all empties them and exits, so run that once by hand first. A source or cluster that
+becomes unreachable is tried again for as long as --timeout.
 
 A source that is known to lack writes is refused: the base file of an append-only folder, a replica
 that is not in sync with its primary, or a Redis Cluster that is moving slots.
@@ -181,7 +182,7 @@ struct CutOverFlags {
     ])]
     cut_over: bool,
 
-    /// Give up if writers wait this long [default: 900ms]
+    /// Give up if writers wait this long [default: 900ms, without PSYNC 5s]
     #[arg(long, value_name = "SECONDS", requires = "cut_over", value_parser = durations::positive_seconds)]
     max_pause: Option<Duration>,
 
@@ -195,11 +196,8 @@ struct CutOverFlags {
 
 impl CutOverFlags {
     fn options(self) -> Option<CutOverOptions> {
-        let options = CutOverOptions {
-            max_pause: self.max_pause.unwrap_or(Duration::from_millis(900)),
-            stop_all_databases: self.stop_all_databases,
-        };
-        self.cut_over.then_some(options)
+        let Self { cut_over, max_pause, stop_all_databases } = self;
+        cut_over.then_some(CutOverOptions { max_pause, stop_all_databases })
     }
 }
 

@@ -165,7 +165,16 @@ impl Standby {
             Standing::Open => {
                 return [self.unfenced_problem(following, own), fenced_problem(following, own)];
             }
-            Standing::Standby => return [None, None],
+            Standing::Standby if following.is_consistent() => return [None, None],
+            Standing::Standby => (
+                Kind::CopyInconsistent,
+                Advice::by_hand(
+                    format!(
+                        "this cluster copies {other} key by key, so reads may see a state that it never had"
+                    ),
+                    "`quorate import --cut-over` makes both equal",
+                ),
+            ),
         };
         [Some(problem), None]
     }

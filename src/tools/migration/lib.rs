@@ -5,10 +5,11 @@
 //! | folder | does | rules in `docs/reference` |
 //! |---|---|---|
 //! | `import` | copies an RDB file or a running server once, or starts one of the next two | `moving.md` |
-//! | `follow` | acts as a replica of the source, or reads its files, and writes what it receives | `moving.md` |
+//! | `follow` | writes what a replica of the source, its events or its files give | `moving.md` |
 //! | `cut_over` | stops the source's writes, and opens the target | `moving.md` |
 //! | `standby` | runs those two for a standby, and changes the roles of clusters | `standby.md` |
 //! | `compare` | compares two running servers | `moving.md` |
+//! | `differences` | finds the parts in which keys differ, for `compare` and `follow` | |
 //!
 //! The single files are what these share: the keys, state, users and cluster of a source, and the list of what is left
 //! out. [`redis_names`] says what replaces a setting of Redis.
@@ -17,6 +18,7 @@ mod append_only_file;
 mod cluster;
 mod compare;
 mod cut_over;
+mod differences;
 mod follow;
 mod import;
 mod indexes;
@@ -28,7 +30,7 @@ mod standby;
 mod users;
 
 pub use compare::Compare;
-pub use cut_over::CutOverOptions;
+pub use cut_over::options::CutOverOptions;
 pub use follow::{
     Observer,
     files::RedisFiles,

@@ -1,8 +1,11 @@
 //! Reads the keys of a running Redis with SCAN. Unlike replication, SCAN is allowed on hosted servers and does not make
 //! the server fork, and reading strings does not depend on the server's RDB version.
 //!
-//! The user needs SCAN, GET and PTTL, and DUMP for types other than strings; other commands are used if they are
-//! allowed. SCAN also returns keys that the user may not read, which are reported as denied.
+//! The user needs SCAN, GET and PTTL, and for other types than strings either DUMP or the commands that read them. SCAN
+//! also returns keys that the user may not read, which are reported as denied.
+
+mod collections;
+mod pages;
 
 use std::collections::BTreeMap;
 
@@ -10,12 +13,9 @@ use base::record::{KEY_SIZE_MAX, STRONG_VALUE_SIZE_MAX};
 use client::{
     BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Value, append_request,
 };
-use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
+use data::rdb::{self, Decoded, Key, Unfit};
 use data::store::strong::Kind;
-use tool::{
-    Failure,
-    output::{display_key, now_ms},
-};
+use tool::{Failure, output::now_ms};
 
 use crate::{indexes, source_state::SourceState};
 
@@ -25,11 +25,11 @@ const SCAN_COUNT: &[u8] = b"1000";
 const FETCH_SIZE: usize = 1024 * 1024;
 /// The assumed size of a value, if the server does not report it.
 const GUESSED_SIZE: usize = 16 * 1024;
-/// Maximum number of collections that are requested at once. The server does not report their sizes.
-const DUMPS_MAX: usize = 32;
 /// The fields of INFO that are 1 while a server is loading a file or a snapshot from its primary.
 const LOADING_FIELDS: [&str; 2] = ["loading", "async_loading"];
 const LOADING: &str = "it is still loading its data; import it when it has finished";
+/// Stands for the type of a key that a client has replaced while it was read.
+pub(crate) const CHANGED: &str = "changed";
 
 pub(crate) enum ScanResult<'a> {
     /// The name of a key that the user may not read.
@@ -44,11 +44,14 @@ pub(crate) enum ScanResult<'a> {
 struct KeysToFetch<'a> {
     /// The name and the size of each string.
     strings: Vec<(&'a [u8], usize)>,
-    collections: Vec<&'a [u8]>,
+    collections: Vec<Collection<'a>>,
 }
 
 /// The code of function libraries, by name.
 pub(crate) type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// The name of a collection, and its type if that is known.
+type Collection<'a> = (&'a [u8], Option<Kind>);
 
 type Visit<'a> = dyn FnMut(ScanResult<'_>) -> Result<(), Failure> + 'a;
 
@@ -60,6 +63,10 @@ pub(crate) struct Server {
     has_types: bool,
     /// Whether the user may run DUMP.
     has_dumps: bool,
+    /// Whether the server has HPEXPIRETIME.
+    has_field_expiry: bool,
+    /// Whether long collections are read in pages although DUMP is allowed.
+    pub(crate) pages_long_keys: bool,
     db: u64,
 }
 
@@ -67,19 +74,35 @@ impl Server {
     pub(crate) fn connect(target: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
         let remote = Remote::open_unchecked(target, options, BUSY_TIMEOUT)?;
         let remote = remote.for_reading("--source-password-file")?;
-        let mut server =
-            Self { remote, has_pexpiretime: false, has_types: false, has_dumps: false, db: 0 };
+        let mut server = Self {
+            remote,
+            has_pexpiretime: false,
+            has_types: false,
+            has_dumps: false,
+            has_field_expiry: false,
+            pages_long_keys: false,
+            db: 0,
+        };
         server.has_pexpiretime = server.may_run("PEXPIRETIME")?;
         server.has_types = server.may_run("TYPE")? && server.may_run("STRLEN")?;
         server.has_dumps = server.may_run("DUMP")?;
+        server.has_field_expiry = server.may_send(&["HPEXPIRETIME", "", "FIELDS", "1", ""])?;
         Ok(server)
     }
 
     /// Returns whether the server has this single-key command and the user may run it, even if only on some keys.
     fn may_run(&mut self, command: &str) -> Result<bool, Failure> {
-        self.send(&[command], &[b""])?;
-        let reply = self.remote.run(Connection::read_reply)?;
-        Ok(is_key_denied(&reply) || reply.error().is_none_or(|why| why.starts_with("MOVED")))
+        self.may_send(&[command, ""])
+    }
+
+    fn may_send(&mut self, request: &[&str]) -> Result<bool, Failure> {
+        let reply = self.remote.request(request)?;
+        let is_moved = reply.error().is_none_or(|why| why.starts_with("MOVED"));
+        Ok(is_moved || is_key_denied(&reply) || is_wrong_type(&reply))
+    }
+
+    pub(crate) const fn remote(&mut self) -> &mut Remote {
+        &mut self.remote
     }
 
     pub(crate) fn state(&mut self) -> Result<SourceState, Failure> {
@@ -161,25 +184,35 @@ impl Server {
         loop {
             let reply = self.call(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?;
             let (next, names) = page(&reply).ok_or_else(|| self.unexpected(&reply))?;
-            let KeysToFetch { strings, mut collections } = self.classify(&names, visit)?;
-            let (mut batch, mut bytes) = (Vec::new(), 0);
-            for (name, size) in strings {
-                batch.push(name);
-                bytes += size;
-                if bytes >= FETCH_SIZE {
-                    collections.extend(self.fetch("GET", &std::mem::take(&mut batch), visit)?);
-                    bytes = 0;
-                }
-            }
-            collections.extend(self.fetch("GET", &batch, visit)?);
-            for some in collections.chunks(DUMPS_MAX) {
-                self.fetch("DUMP", some, visit)?;
-            }
+            self.read(db, &names, visit)?;
             if next == b"0" {
                 return Ok(());
             }
             cursor = next.to_vec();
         }
+    }
+
+    /// Passes those of the keys that exist to `visit`.
+    pub(crate) fn read(
+        &mut self,
+        db: u64,
+        names: &[&[u8]],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Failure> {
+        self.must_select(db)?;
+        let KeysToFetch { strings, mut collections } = self.classify(names, visit)?;
+        let (mut batch, mut bytes, mut others) = (Vec::new(), 0, Vec::new());
+        for (name, size) in strings {
+            batch.push(name);
+            bytes += size;
+            if bytes >= FETCH_SIZE {
+                others.extend(self.fetch("GET", &std::mem::take(&mut batch), visit)?);
+                bytes = 0;
+            }
+        }
+        others.extend(self.fetch("GET", &batch, visit)?);
+        collections.extend(others.into_iter().map(|name| (name, None)));
+        self.fetch_collections(collections, visit)
     }
 
     /// Returns the keys that can be fetched, split by type, and passes the others to `visit`.
@@ -212,25 +245,24 @@ impl Server {
                 ("string", Value::Integer(_)) => visit(self.key(name, None, Err(Unfit::TooLarge)))?,
                 ("string", other) if is_wrong_type(other) => wanted.strings.push((name, 0)),
                 ("string", other) => return Err(self.unexpected(other)),
-                (kind, _) if self.has_dumps && Kind::named(kind.as_bytes()).is_some() => {
-                    wanted.collections.push(name)
-                }
-                (kind, _) => visit(ScanResult::Other(name, kind))?,
+                (kind, _) => match Kind::named(kind.as_bytes()) {
+                    Some(kind) => wanted.collections.push((name, Some(kind))),
+                    None => visit(ScanResult::Other(name, kind))?,
+                },
             }
         }
         Ok(wanted)
     }
 
     /// Fetches keys with `command`, which is GET or DUMP, and passes them to `visit`. Returns the keys that turned out
-    /// not to be strings, if DUMP can fetch them.
+    /// not to be strings, if DUMP can fetch them, and those whose DUMP can't be decoded.
     fn fetch<'a>(
         &mut self,
         command: &str,
         names: &[&'a [u8]],
         visit: &mut Visit<'_>,
     ) -> Result<Vec<&'a [u8]>, Failure> {
-        let (expiry, since_ms) =
-            if self.has_pexpiretime { ("PEXPIRETIME", 0) } else { ("PTTL", now_ms()) };
+        let (expiry, since_ms) = self.expiry_command();
         self.send(&[command, expiry], names)?;
         let mut others = Vec::new();
         for name in names.iter().copied() {
@@ -240,16 +272,13 @@ impl Server {
                 visit(ScanResult::Denied(name))?;
                 continue;
             }
-            let end = match expiry {
-                Value::Integer(-2) => continue,
-                Value::Integer(ms) => u64::try_from(ms).ok().map(|ms| since_ms + ms),
-                other => return Err(self.unexpected(&other)),
-            };
+            let Some(end) = self.expiry(&expiry, since_ms)? else { continue };
             match value {
                 Value::Null => {}
-                Value::Bulk(payload) if command == "DUMP" => {
-                    visit(self.key(name, end, self.load(name, payload)?))?
-                }
+                Value::Bulk(payload) if command == "DUMP" => match load(payload) {
+                    Some(content) => visit(self.key(name, end, content))?,
+                    None => others.push(name),
+                },
                 Value::Bulk(value) if value.len() <= STRONG_VALUE_SIZE_MAX => {
                     visit(self.key(name, end, Ok(rdb::Value::String(value))))?;
                 }
@@ -258,7 +287,7 @@ impl Server {
                 _ if self.has_dumps => others.push(name),
                 _ => visit(ScanResult::Other(
                     name,
-                    if self.has_types { "changed" } else { "unknown" },
+                    if self.has_types { CHANGED } else { "unknown" },
                 ))?,
             }
         }
@@ -275,17 +304,17 @@ impl Server {
         ScanResult::Key(Key { db: self.db, name, expires_at_ms, content })
     }
 
-    /// Decodes a DUMP payload. Takes it by value, so that its memory is freed before the value is written.
-    fn load(&self, name: &[u8], payload: Vec<u8>) -> Result<Decoded, Failure> {
-        match rdb::load(&payload, u64::MAX) {
-            Err(BadPayload::UnknownType(_)) => Ok(Err(Unfit::Type("in an unknown encoding"))),
-            Ok(content) if !content.as_ref().is_ok_and(rdb::Value::has_duplicates) => Ok(content),
-            Ok(_) | Err(BadPayload::Checksum | BadPayload::Malformed) => {
-                Err(self.remote.unreadable(format_args!(
-                    "its DUMP of the key {} is malformed",
-                    display_key(name)
-                )))
-            }
+    /// Returns the command that reads an expiry time, and the time from which its reply counts.
+    fn expiry_command(&self) -> (&'static str, u64) {
+        if self.has_pexpiretime { ("PEXPIRETIME", 0) } else { ("PTTL", now_ms()) }
+    }
+
+    /// Interprets the reply to that command. `None` if the key is gone.
+    fn expiry(&self, reply: &Value, since_ms: u64) -> Result<Option<Option<u64>>, Failure> {
+        match reply {
+            Value::Integer(-2) => Ok(None),
+            Value::Integer(ms) => Ok(Some(u64::try_from(*ms).ok().map(|ms| since_ms + ms))),
+            other => Err(self.unexpected(other)),
         }
     }
 
@@ -318,6 +347,16 @@ impl Server {
             None => self.remote.unreadable("it does not answer as Redis does"),
         }
     }
+}
+
+/// Decodes a DUMP payload, if it can. Takes it by value, so that its memory is freed before the value is written.
+fn load(payload: Vec<u8>) -> Option<Decoded> {
+    let content = rdb::load(&payload, u64::MAX).ok()?;
+    let is_unreadable = match &content {
+        Ok(value) => value.has_duplicates(),
+        Err(why) => matches!(why, Unfit::Type(_)),
+    };
+    (!is_unreadable).then_some(content)
 }
 
 /// Returns whether the reply denies access to the key. Redis and Valkey have several wordings for that, but only one

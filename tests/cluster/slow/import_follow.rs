@@ -258,7 +258,7 @@ fn what_would_lose_data_is_refused_before_the_target_changes() {
         (&source, "--db 0", 2, "is not empty"),
         (&source, "--replace-all", 2, "uses database 1"),
         (&source, "--replace-all --db 1=1", 2, "only to strong databases"),
-        (&redis.url("reader"), "--replace-all --db 0", 1, "without --follow"),
+        (&redis.url("reader"), "--replace-all --db 0", 2, "without --follow"),
         (&format!("redis://{to}"), "--replace-all", 2, "can't follow itself"),
     ] {
         let args = ["import", source, "--follow", "--to", &to].into_iter().chain(flags.split(' '));

@@ -12,6 +12,7 @@ mod frozen;
 mod handbook;
 mod hostile;
 mod identity;
+mod import_events;
 mod import_follow;
 mod laggards;
 mod members;

@@ -27,7 +27,6 @@ from support.redis_server import recent_redis
 from support.resp import ask
 from support.skip import installed
 
-TITLE = "moving from Redis and back"
 STEP_SECONDS = 90
 # How many more jobs each application must add, and run, between two steps.
 JOBS_PER_STEP = 10
@@ -71,19 +70,21 @@ class Application:
         goal = len(self.jobs(outcome, stage)) + count
         wait(f"{outcome} jobs of {self.name} in stage {stage}", lambda: len(self.jobs(outcome, stage)) >= goal)
 
-    def verdict(self) -> str:
+    def verdict(self, title: str) -> str:
         acknowledged = set(self.jobs("acknowledged"))
         try:
             wait("the acknowledged jobs", lambda: acknowledged <= set(self.jobs("done")))
         except Failed:
             lost = sorted(acknowledged - set(self.jobs("done")))
-            return f"FAILED {TITLE}: {self.name} lost {len(lost)} of {len(acknowledged)} jobs, such as {lost[:5]}"
+            return f"FAILED {title}: {self.name} lost {len(lost)} of {len(acknowledged)} jobs, such as {lost[:5]}"
         done = self.jobs("done")
         counts = f"{len(done) - len(set(done))} ran again, {len(self.jobs('refused'))} were refused"
-        return f"ok {TITLE}: {self.name} ran all {len(acknowledged)} acknowledged jobs; {counts}"
+        return f"ok {title}: {self.name} ran all {len(acknowledged)} acknowledged jobs; {counts}"
 
 
 class Move:
+    title = "moving from Redis and back"
+
     def __init__(self, quorate: str, place: Path, redis: int, nodes: list[int]) -> None:
         self.quorate, self.place, self.redis, self.nodes = quorate, place, redis, nodes
         self.redis_url = f"redis://127.0.0.1:{redis}"
@@ -137,16 +138,20 @@ class Move:
             self.tool("compare", self.addresses[0], self.redis_url, "--replicated-only")
             self.cut_over("moved", f"redis://{self.addresses[0]}", self.redis_url)
 
+    def steps(self) -> int:
+        """Returns the port at which the applications end up."""
+        self.to_quorate()
+        self.to_redis()
+        return self.redis
+
     def run(self) -> list[str]:
         try:
-            self.to_quorate()
-            self.to_redis()
-            with self.stage("back", self.redis, ["now", "later"]):
-                return [application.verdict() for application in self.applications]
+            with self.stage("after", self.steps(), ["now", "later"]):
+                return [application.verdict(self.title) for application in self.applications]
         except (Failed, subprocess.TimeoutExpired) as failure:
             for log in self.place.glob("*.log"):
                 print(f"{log.name}:\n{log.read_text(errors='replace')[-2000:]}", file=sys.stderr)
-            return [f"FAILED {TITLE}: {failure}"]
+            return [f"FAILED {self.title}: {failure}"]
 
 
 def checks(quorate: str) -> list[str]:

@@ -19,6 +19,8 @@ pub const FILES_SOURCE: &str = "files";
 pub const PARTIAL_POSITION: &str = "copy:";
 /// The start of the name of a stream that does not concern the visible databases.
 pub const STAGED_STREAM: &str = "new:";
+/// The start of the name of the stream of a copy that follows keyspace events.
+pub const EVENTS_STREAM: &str = "events:";
 /// A source has this stream from when it hands over to its standby until it has begun to follow that.
 pub const FENCE_STREAM: &str = "new:fence";
 
@@ -94,6 +96,12 @@ impl Following {
     #[must_use]
     pub fn has_fields(&self) -> bool {
         !self.fields.is_empty()
+    }
+
+    /// Whether the keys are a state that the source has had, once the copy is complete.
+    #[must_use]
+    pub fn is_consistent(&self) -> bool {
+        !self.positions().any(|(stream, _)| stream.starts_with(EVENTS_STREAM.as_bytes()))
     }
 
     /// Whether a new copy is being loaded beside keys that are still needed.

@@ -79,8 +79,8 @@ pub use collection::{
 pub use database::{Counts, Coverage, Found, Totals};
 pub use features::{Feature, Features};
 pub use following::{
-    FENCE_STREAM, FILES_SOURCE, Following, PARTIAL_POSITION, POSITION_SIZE_MAX, SOURCE_SIZE_MAX,
-    STAGED_STREAM, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
+    EVENTS_STREAM, FENCE_STREAM, FILES_SOURCE, Following, PARTIAL_POSITION, POSITION_SIZE_MAX,
+    SOURCE_SIZE_MAX, STAGED_STREAM, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
 };
 pub use group::{Group, Peer, Role, share_an_address};
 pub use header::KeyHeader;

@@ -362,6 +362,8 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
         line(text, format_args!("following_source:{source}"));
         let age_ms = node.tables.metadata.following().age_ms(asker.now.wall_ms);
         line(text, format_args!("following_age_ms:{}", age_ms.map_or(-1, i128::from)));
+        let is_consistent = node.tables.metadata.following().is_consistent();
+        line(text, format_args!("following_consistent:{}", u8::from(is_consistent)));
     }
     line(text, format_args!("members:{}", node.members.len()));
     line(text, format_args!("peers_went_behind:{}", node.monitoring.stats.behind));

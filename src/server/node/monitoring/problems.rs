@@ -57,11 +57,12 @@ pub(crate) enum Kind {
     SpillFull,
     SpillSlow,
     SpillDiffers,
+    CopyInconsistent,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 49] = [
+    pub(crate) const NAMES: [&str; 50] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -111,6 +112,7 @@ impl Kind {
         "spill_full",
         "spill_slow",
         "spill_differs",
+        "copy_inconsistent",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -139,7 +141,10 @@ impl Kind {
             }
             Self::ArchiveBehind | Self::ArchiveForeign => Some("archive"),
             Self::LeaderBusy => Some("busy"),
-            Self::StandbyBehind | Self::StandbyLogin | Self::CopyIncomplete => Some("standby"),
+            Self::StandbyBehind
+            | Self::StandbyLogin
+            | Self::CopyIncomplete
+            | Self::CopyInconsistent => Some("standby"),
             Self::Fenced => Some("fenced"),
             Self::FormerSourceUnfenced | Self::FormerSourceFenced => Some("promoted"),
             Self::FileRefused | Self::AclFileDiffers => Some("files"),

@@ -9,12 +9,12 @@ use std::{
 
 use tool::Failure;
 
-use super::{
+use super::report::{Report, Subject};
+use crate::differences::{
     examine::{Findings, examine},
     mismatch::Verdict,
-    part::{Part, State},
+    part::State,
     read,
-    report::{Report, Subject},
     side::{Cursor, Side},
 };
 
@@ -83,10 +83,8 @@ pub(super) fn compare(
     // Of the keys of B, only those that A lacks remain to be compared.
     let mut cursor = Cursor::default();
     while let Some(names) = comparison.sides[1].scan(&mut cursor)? {
-        let parts = Vec::from_iter(names.iter().map(|name| (&name[..], &Part::Type)));
-        let types = read::states(&mut comparison.sides[0], &parts)?;
-        let lacking = names.into_iter().zip(types).filter(|(_, state)| *state == State::Missing);
-        comparison.take(lacking.map(|(name, _)| name).collect())?;
+        let lacking = comparison.sides[0].lacking(names)?;
+        comparison.take(lacking)?;
     }
     while !comparison.suspects.is_empty() {
         comparison.read_again()?;

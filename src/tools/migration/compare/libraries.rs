@@ -8,13 +8,17 @@ use tool::Failure;
 
 use super::{
     database::Tolerance,
-    mismatch::{Mismatch, Verdict},
-    part::State,
-    read,
     report::{Report, Subject},
-    side::Side,
 };
-use crate::indexes;
+use crate::{
+    differences::{
+        mismatch::{Mismatch, Verdict},
+        part::State,
+        read,
+        side::Side,
+    },
+    indexes,
+};
 
 /// The code of each library, or the definition of each index, by name.
 type Libraries = BTreeMap<Vec<u8>, State>;

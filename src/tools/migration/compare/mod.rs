@@ -3,14 +3,8 @@
 //! `docs/reference/moving.md#compare` specifies what counts as a difference.
 
 mod database;
-mod examine;
 mod libraries;
-mod mismatch;
-mod part;
-mod query;
-mod read;
 mod report;
-mod side;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -18,13 +12,15 @@ use client::{LazyOptions, Targets, loader::Destination};
 use data::store::strong::StrongDb;
 use tool::{Failure, output::print, strict};
 
-use crate::follow::source::{SentinelAccess, behind_sentinel};
+use crate::{
+    differences::{
+        mismatch,
+        side::{self, Side},
+    },
+    follow::source::{SentinelAccess, behind_sentinel},
+};
 use database::Tolerance;
 use report::Report;
-use side::Side;
-
-/// The default of `--expiry-tolerance` with Redis 6.2, which reports and replicates expiry times as times to live.
-const RELATIVE_EXPIRY_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// The options of `quorate compare`. Each field has the meaning of the flag or argument of that name.
 pub struct Compare<'a> {
@@ -72,12 +68,12 @@ impl Compare<'_> {
             all.extend(sides.iter().flat_map(Side::databases));
             databases.extend(all.iter().map(|db| [db.to_string(), db.to_string()]));
         }
-        let is_relative = sides[0].features.is_before_7;
-        let expiry =
-            self.expiry_tolerance.or_else(|| is_relative.then_some(RELATIVE_EXPIRY_TOLERANCE));
         let tolerance = Tolerance {
             pause: self.wait / mismatch::ROUNDS,
-            expiry_ms: expiry.map_or(0, |time| time.as_millis() as u64),
+            expiry_ms: self
+                .expiry_tolerance
+                .unwrap_or_else(|| side::expiry_tolerance(&sides))
+                .as_millis() as u64,
         };
         let mut report = Report::new(sides.each_ref().map(Side::name), self.show);
         if !self.skip_functions {
@@ -104,16 +100,7 @@ impl Compare<'_> {
             let options = options.for_target(&a[0])?;
             a = behind_sentinel(a[0].clone(), options, &self.sentinel)?.into();
         }
-        let mut sides = [
-            Side::connect(&a, &options, "--source-password-file")?,
-            Side::connect(b, &(self.login)()?, "--password-file")?,
-        ];
-        let is_before_7 = sides.iter().any(|side| side.features.is_before_7);
-        for side in &mut sides {
-            side.features.is_before_7 = is_before_7;
-            side.features.is_replicated_only = self.replicated_only;
-        }
-        Ok(sides)
+        side::connect((&a, &options), (b, &(self.login)()?), self.replicated_only)
     }
 
     /// Returns the pairs of databases that `--db` or the URLs name, as arguments for SELECT.

@@ -8,7 +8,7 @@ use tool::{
     output::{count, display_key, duration, keys, warn},
 };
 
-use super::part::{Part, State, quoted};
+use crate::differences::part::{Part, State, quoted};
 
 /// Maximum number of parts that are described for one key.
 const DESCRIBED_MAX: usize = 3;

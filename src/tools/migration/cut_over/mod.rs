@@ -5,15 +5,14 @@
 //! fence. The pause only spares the clients errors if the attempt is given up; nothing depends on how long it lasts.
 //! The program keeps no state, so a second run sees from the servers how far the first one came.
 
+pub(crate) mod by_events;
+pub(crate) mod options;
 mod quorate_fence;
 mod replicas;
 mod server;
 mod successor;
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use base::probe::{Mutant, planted};
 use client::{ConnectOptions, LeaderClient, Nodes, Remote, Retry, Targets};
@@ -29,21 +28,18 @@ use crate::follow::{
     mirror::accounts::Accounts,
     source::{Primary, Source},
 };
+use options::CutOverOptions;
 use server::Server;
 use successor::{Goal, Successor};
 
 /// How long to wait for a small lag, and for the target to open, unless `--timeout` is given.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The default of `--max-pause`.
+const MAX_PAUSE: Duration = Duration::from_millis(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A step between the target's last write and its opening, after which the fences stay. It gets the first primary.
 type BeforeOpening<'a> = &'a mut dyn FnMut(&mut Remote) -> Result<(), Failure>;
-
-/// The options of `--cut-over`. Each field has the meaning of the flag of that name.
-pub struct CutOverOptions {
-    pub max_pause: Duration,
-    pub stop_all_databases: bool,
-}
 
 pub(crate) struct CutOver {
     source: Source,
@@ -76,7 +72,8 @@ impl CutOver {
         let topology = source.primaries()?.map_err(Failure::Remote)?;
         let open = |primary: &Primary| Server::of_primary(primary, &source.options);
         let primaries = topology.iter().map(open).collect::<Result<Vec<_>, _>>()?;
-        let (max_pause, patience) = (limits.max_pause, options.timeout().unwrap_or(PATIENCE));
+        let (max_pause, patience) =
+            (limits.max_pause.unwrap_or(MAX_PAUSE), options.timeout().unwrap_or(PATIENCE));
         if !target.is_quorate() && !primaries.iter().all(Server::is_quorate) {
             return Err(Failure::refused("neither the source nor --to is a quorate cluster"));
         }
@@ -184,18 +181,7 @@ impl CutOver {
             return Ok(());
         }
         let in_use = in_parallel(&mut self.primaries, Server::databases_in_use)?;
-        let others =
-            BTreeSet::from_iter(in_use.iter().flatten().filter(|db| !followed.contains(db)));
-        if others.is_empty() {
-            return Ok(());
-        }
-        let list = Vec::from_iter(others.iter().map(|db| format!("database {db}"))).join(", ");
-        Err(Failure::Refused(format!(
-            "{} has keys outside the --db of --follow, in {list}. The cut-over would stop their writers too; to \
-             accept that, add --stop-all-databases. Otherwise stop only your own writers, wait until `quorate \
-             compare` finds no difference, and run `quorate promote --detach` on the target",
-            self.name()
-        )))
+        server::check_databases(&self.name(), in_use.iter().flatten(), &followed)
     }
 
     /// Returns where the stream of each primary ends now.

@@ -3,7 +3,7 @@
 //! Redis is fenced by a `min-replicas-to-write` that it can never reach. That works in a Redis Cluster too, does not
 //! alarm a Sentinel, and has no effect on a replica until it is promoted. quorate is fenced by FOLLOW START.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use client::{ConnectOptions, Info, Remote, Target, Value, elements};
 use tool::Failure;
@@ -323,6 +323,24 @@ impl Server {
             _ => None,
         }
     }
+}
+
+/// Fails if a fence would stop the writers of a database that is not `followed`. That list is empty if all are.
+pub(super) fn check_databases<'a>(
+    source: &str,
+    in_use: impl Iterator<Item = &'a u64>,
+    followed: &[u64],
+) -> Result<(), Failure> {
+    let others = BTreeSet::from_iter(in_use.filter(|db| !followed.contains(db)));
+    if others.is_empty() || followed.is_empty() {
+        return Ok(());
+    }
+    let list = Vec::from_iter(others.iter().map(|db| format!("database {db}"))).join(", ");
+    Err(Failure::Refused(format!(
+        "{source} has keys outside the --db of --follow, in {list}. The cut-over would stop their writers too; to \
+             accept that, add --stop-all-databases. Otherwise stop only your own writers, wait until `quorate \
+             compare` finds no difference, and run `quorate promote --detach` on the target"
+    )))
 }
 
 /// Returns the number of keys in the weaker databases of all shards, or `None` if the node refuses to count them.

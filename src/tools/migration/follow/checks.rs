@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Fails if a primary is the target or a replica of it, or has keys in a database that can't be followed.
-pub(super) fn check_source<'a>(
+pub(crate) fn check_source<'a>(
     primaries: &'a [Primary],
     options: &ConnectOptions,
     selection: &Selection,
@@ -40,8 +40,8 @@ pub(super) fn check_source<'a>(
                 "{address} is the cluster of --to, or a replica of it; a cluster can't follow itself"
             )));
         }
-        let mut keys = 0_u64;
-        for (db, count) in Info::of(&info).keyspace() {
+        let (mut keys, keyspace) = (0_u64, Info::of(&info).keyspace());
+        for (&db, &count) in &keyspace {
             if selection.destination(db).map_err(Halt::refused)?.is_some() {
                 keys = keys.saturating_add(count);
             }
@@ -49,7 +49,8 @@ pub(super) fn check_source<'a>(
         let fields = ["master_replid", "master_replid2", "psync_replid"];
         let ids =
             fields.iter().filter_map(|name| info.info_field(name)).map(str::to_owned).collect();
-        sizes.push(SourceSize { primary, keys: info.text().map(|_| keys), ids });
+        let databases = keyspace.into_keys().collect();
+        sizes.push(SourceSize { primary, keys: info.text().map(|_| keys), ids, databases });
     }
     Ok(sizes)
 }

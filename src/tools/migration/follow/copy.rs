@@ -257,7 +257,7 @@ fn switch(
 }
 
 /// Runs `commands` and gives all streams the positions in `next`, in one batch. Does nothing if no position differs.
-fn advance(
+pub(super) fn advance(
     nodes: &Nodes,
     shard: &mut ShardStatus,
     next: ShardStatus,

@@ -24,6 +24,8 @@ pub(crate) enum Halt {
     Full(String),
     /// The source can't be reached now, or has another primary.
     Lost(String),
+    /// The source does not let this tool replicate it.
+    NoReplication(String),
     /// The target has a position that this run did not write.
     Overtaken,
     /// The source is a cluster whose slots are moving, which may take any time.
@@ -31,7 +33,7 @@ pub(crate) enum Halt {
 }
 
 impl Halt {
-    pub(super) const fn failed(text: String) -> Self {
+    pub(crate) const fn failed(text: String) -> Self {
         Self::Failed(Failure::Remote(text))
     }
 
@@ -44,7 +46,15 @@ impl Halt {
         ))
     }
 
-    pub(super) const fn refused(text: String) -> Self {
+    /// Makes a failure to read a server a reason to try again.
+    pub(crate) fn lost(failure: Failure) -> Self {
+        match failure {
+            Failure::Remote(why) | Failure::Refused(why) => Self::Lost(why),
+            failure => failure.into(),
+        }
+    }
+
+    pub(crate) const fn refused(text: String) -> Self {
         Self::Failed(Failure::Refused(text))
     }
 }
@@ -58,9 +68,11 @@ impl From<Failure> for Halt {
 impl From<Halt> for Failure {
     fn from(halt: Halt) -> Self {
         match halt {
-            Halt::CopyAnew(why) | Halt::Full(why) | Halt::Lost(why) | Halt::Unstable(why) => {
-                Self::Remote(why)
-            }
+            Halt::CopyAnew(why)
+            | Halt::Full(why)
+            | Halt::Lost(why)
+            | Halt::NoReplication(why)
+            | Halt::Unstable(why) => Self::Remote(why),
             Halt::Ended => Self::Remote("the target has stopped following".to_owned()),
             Halt::Failed(failure) => failure,
             Halt::Overtaken => Self::Remote("another import writes to the target".to_owned()),

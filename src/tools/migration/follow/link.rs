@@ -284,10 +284,8 @@ fn refusal(address: &Target, error: &str) -> Halt {
             "{address} has several shards; give the address of a node's --cluster-port, which stands for all of them"
         ));
     }
-    Halt::failed(format!(
-        "{address} does not let this tool replicate it: {error}\n\
-         The user needs +psync and +replconf. If the server forbids them, as managed services do, stop the \
-         writers and use `quorate import` without --follow"
+    Halt::NoReplication(format!(
+        "{address} does not let this tool replicate it: {error}\nThe user needs +psync and +replconf"
     ))
 }
 

@@ -16,12 +16,14 @@ use super::{
 const MISSING_KEYS_MIN: u64 = 10;
 
 /// What a primary has before it is copied.
-pub(super) struct SourceSize<'a> {
+pub(crate) struct SourceSize<'a> {
     pub(super) primary: &'a Primary,
     /// The approximate number of keys to copy. `None` if the user may not run INFO.
     pub(super) keys: Option<u64>,
     /// The replication ids of the histories that it continues.
     pub(super) ids: Vec<String>,
+    /// The databases that have keys.
+    pub(crate) databases: Vec<u64>,
 }
 
 impl SourceSize<'_> {
@@ -44,8 +46,18 @@ pub(super) fn total_keys(sizes: &[SourceSize<'_>]) -> u64 {
     sizes.iter().filter_map(|size| size.keys).fold(0, u64::saturating_add)
 }
 
+/// Returns the current replication ID of each primary.
+pub(crate) fn ids(sizes: &[SourceSize<'_>]) -> Vec<String> {
+    sizes.iter().filter_map(|size| size.ids.first().cloned()).collect()
+}
+
+/// Whether a primary continues a history that the shards have copied.
+pub(crate) fn is_continued(sizes: &[SourceSize<'_>], shards: &[ShardStatus]) -> bool {
+    status::positions(shards).any(|at| sizes.iter().any(|size| size.ids.contains(&at.id)))
+}
+
 /// Fails if the source has no keys, or a primary with a new history lacks most of its own.
-pub(super) fn check(
+pub(crate) fn check(
     sizes: &[SourceSize<'_>],
     shards: &[ShardStatus],
     selection: &Selection,

@@ -3,24 +3,27 @@
 //! ```text
 //!   for each primary:   link -> spool -> snapshot, commands -> a writer for each shard -> FOLLOW APPLY
 //! ```
+//! A source that forbids PSYNC is followed by its [`events`] instead.
+//!
 //! The program keeps no state of its own: the target stores each stream's position together with the data.
 //! `docs/reference/moving.md#following` has the rules.
 
 pub(crate) mod age;
-mod checks;
+pub(crate) mod checks;
 mod commands;
 mod copy;
 mod deletions;
+pub(crate) mod events;
 pub(crate) mod files;
 pub(crate) mod files_target;
 pub(crate) mod halt;
 mod indexes;
 pub(crate) mod link;
-mod loss;
+pub(crate) mod loss;
 pub(crate) mod mirror;
 pub(crate) mod plan;
 pub(crate) mod position;
-mod report;
+pub(crate) mod report;
 mod rewrite;
 mod round;
 mod selection;
@@ -66,8 +69,7 @@ pub(crate) struct Follow {
 impl Follow {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let Self { address, source, to, options, selection, mode, is_json } = self;
-        let scheme = if address.unix_socket.is_some() { "" } else { "redis://" };
-        let report = Report::new(format!("{scheme}{address}"), to.to_string(), is_json);
+        let report = Report::new(source_name(&address), to.to_string(), is_json);
         let patience = options.timeout().unwrap_or(BUSY_TIMEOUT);
         let nodes = Nodes { addresses: to, options: options.with_timeout(None), patience };
         let is_real = runtime::simulator().is_none();
@@ -94,6 +96,11 @@ impl Follow {
         }
         outcome
     }
+}
+
+/// Returns the name under which the target knows the source at `address`.
+pub(crate) fn source_name(address: &Target) -> String {
+    format!("{}{address}", if address.unix_socket.is_some() { "" } else { "redis://" })
 }
 
 /// Follows the source into a standby, until that is promoted or something fails.

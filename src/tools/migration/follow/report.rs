@@ -55,9 +55,9 @@ pub trait Observer: Send + Sync {
     fn on_failure(&self, text: &str);
 }
 
-pub(super) struct Report {
-    pub(super) source: String,
-    pub(super) to: String,
+pub(crate) struct Report {
+    pub(crate) source: String,
+    pub(crate) to: String,
     /// Number of keys in the current or last copy so far.
     pub(super) keys: AtomicU64,
     /// Number of commands that this run has passed on.
@@ -73,6 +73,8 @@ pub(super) struct Report {
 struct State {
     /// The streams that are running.
     streams: Vec<Arc<Gauges>>,
+    /// In a copy by events, the time before which the target has all changes.
+    as_of: Option<Instant>,
     /// Number of copies that this run has begun. The next four fields are about the last one.
     copies: u64,
     is_copying: bool,
@@ -86,9 +88,10 @@ struct State {
 }
 
 impl Report {
-    pub(super) fn new(source: String, to: String, is_json: bool) -> Self {
+    pub(crate) fn new(source: String, to: String, is_json: bool) -> Self {
         let state = State {
             streams: Vec::new(),
+            as_of: None,
             copies: 0,
             is_copying: false,
             begun: runtime::now(),
@@ -147,6 +150,18 @@ impl Report {
     pub(super) fn set_streams(&self, streams: Vec<Arc<Gauges>>, is_copying: bool) {
         let mut state = self.lock();
         (state.streams, state.is_copying) = (streams, is_copying);
+    }
+
+    pub(super) fn set_as_of(&self, as_of: Option<Instant>, is_copying: bool) {
+        let mut state = self.lock();
+        (state.as_of, state.is_copying) = (as_of, is_copying);
+    }
+
+    /// Describes the keys that the last copy has left out, if there are any.
+    pub(crate) fn left_out(&self) -> Option<String> {
+        let text = self.lock().left_out.to_string();
+        let words = Vec::from_iter(text.split_whitespace());
+        (!words.is_empty()).then(|| words.join(" "))
     }
 
     /// Starts counting a copy of about `total` keys.
@@ -248,16 +263,19 @@ impl Report {
 
 impl State {
     fn is_connected(&self) -> bool {
-        !self.streams.is_empty()
-            && self.streams.iter().all(|stream| stream.spool.why_ended().is_none())
+        let are_running = self.streams.iter().all(|stream| stream.spool.why_ended().is_none());
+        self.as_of.is_some() || (!self.streams.is_empty() && are_running)
     }
 
     /// Returns the bytes that have been received and not committed, and for how long the slowest stream's have waited.
     fn lag(&self) -> (u64, Duration) {
-        self.streams.iter().fold((0, Duration::ZERO), |(bytes, delay), stream| {
-            let unanswered =
-                stream.read.load(Relaxed).saturating_sub(stream.committed.load(Relaxed));
-            (bytes + stream.spool.size() + unanswered, delay.max(stream.spool.delay()))
-        })
+        self.streams.iter().fold(
+            (0, self.as_of.map_or(Duration::ZERO, runtime::since)),
+            |(bytes, delay), stream| {
+                let unanswered =
+                    stream.read.load(Relaxed).saturating_sub(stream.committed.load(Relaxed));
+                (bytes + stream.spool.size() + unanswered, delay.max(stream.spool.delay()))
+            },
+        )
     }
 }

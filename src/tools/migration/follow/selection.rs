@@ -37,7 +37,7 @@ impl Selection {
     }
 
     /// Returns the source databases that the user chose, or none if all are followed.
-    pub(super) fn chosen_databases(&self) -> Vec<u64> {
+    pub(crate) fn chosen_databases(&self) -> Vec<u64> {
         if self.is_explicit { self.databases.keys().copied().collect() } else { Vec::new() }
     }
 

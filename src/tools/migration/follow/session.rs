@@ -3,6 +3,7 @@
 //! The streams run in [rounds](super::round). A round begins by reading the target's positions and finding the source's
 //! primaries, so resuming after a failover is the same as resuming after a crash of this program.
 
+mod by_events;
 mod watcher;
 
 use std::{
@@ -20,6 +21,7 @@ use tool::{
 use super::{
     checks,
     copy::{self, Method, NewCopy},
+    events::claim,
     halt::Halt,
     link::Link,
     loss::{self, SourceSize},
@@ -72,6 +74,8 @@ pub(super) struct Session<'a> {
     must_copy: Option<String>,
     /// Whether the target had no room to stage the last copy.
     lacks_memory: bool,
+    /// Whether the source has refused PSYNC for the first copy, so that its events are followed.
+    uses_events: bool,
     /// When the current series of rounds without progress began.
     failing_since: Option<Instant>,
 }
@@ -94,6 +98,7 @@ impl<'a> Session<'a> {
             following: None,
             must_copy: None,
             lacks_memory: false,
+            uses_events: false,
             failing_since: None,
         }
     }
@@ -122,7 +127,9 @@ impl<'a> Session<'a> {
             let why = match halt {
                 Halt::Ended => return Ok(()),
                 Halt::Failed(failure) => return Err(self.explain(failure)),
-                Halt::Full(why) => return Err(self.explain(Failure::Remote(why))),
+                Halt::Full(why) | Halt::NoReplication(why) => {
+                    return Err(self.explain(Failure::Remote(why)));
+                }
                 Halt::Lost(why) if self.following.is_none() => return Err(Failure::Remote(why)),
                 Halt::Lost(why) if failing >= self.target.nodes.patience => {
                     let text = format!("gave up after {}: {why}", duration(failing));
@@ -173,11 +180,20 @@ impl<'a> Session<'a> {
             self.mode.replaces_all || shards.iter().all(|shard| shard.positions.is_empty());
         self.source.choose_stream(if is_first { &[] } else { &shards }).map_err(lost)?;
         let mut primaries = self.primaries()?;
-        if self.following.is_none() {
+        if self.uses_events || (!is_first && claim::selection(&shards).is_some()) {
+            return self.follow_events(&primaries, shards);
+        } else if self.following.is_none() {
             checks::warn_if_counted(&primaries, &self.source.options, self.report);
         }
         if is_first {
-            return self.copy(&primaries, &shards, None);
+            return match self.copy(&primaries, &shards, None) {
+                Err(Halt::NoReplication(why)) if !self.source.is_quorate() => {
+                    self.report.warn(format_args!("{}", why.lines().next().unwrap_or_default()));
+                    self.uses_events = true;
+                    self.follow_events(&primaries, shards)
+                }
+                outcome => outcome,
+            };
         }
         self.check_target(&shards)?;
         match self.resume(&mut primaries, &shards)? {
@@ -294,9 +310,9 @@ impl<'a> Session<'a> {
         if let Some(why) = refusal.as_ref().map(|it| &it.why).or(self.must_copy.as_ref()) {
             self.report.warn(format_args!("copying everything anew, because {why}"));
         }
-        self.report.begin_copy(loss::total_keys(&sizes));
         let (options, settings) = (&self.source.options, self.selection.fingerprint());
         let links = refusal.unwrap_or_default().request_snapshots(primaries, options, settings)?;
+        self.report.begin_copy(loss::total_keys(&sizes));
         if has_positions {
             // The source may have been recovered between the first check and the snapshots.
             plan::check_history(primaries, options, shards)?;

@@ -131,15 +131,7 @@ impl Snapshot<'_, '_> {
             (Err(Unfit::TooLarge), _) => "too large".to_owned(),
             (Err(Unfit::Type(name)), _) => format!("type {name}"),
         };
-        if self.selection.skips_unsupported {
-            return leave_out(&unsupported);
-        }
-        Err(Halt::failed(format!(
-            "the key \"{}\" in database {} can't be stored here ({unsupported}); to leave out such keys, add \
-             --skip-unsupported",
-            display_key(key.name),
-            key.db
-        )))
+        on_unsupported(&unsupported, key.db, key.name, self.selection, self.report)
     }
 
     fn write(
@@ -161,39 +153,7 @@ impl Snapshot<'_, '_> {
             self.batches += 1;
             writer.send(&self.copy.position(&self.batches))
         };
-        // The commands take the time 0 as invalid, or as no expiry.
-        let expiry = key.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
-        match (value.last, key.name, expiry.as_ref().map(String::as_bytes)) {
-            (Value::String(string), name, at) if string.len() > string_size_max => {
-                send(&[b"DEL", name])?;
-                // The last piece comes first, so that the string is allocated once.
-                for (number, piece) in string.chunks(piece_size).enumerate().rev() {
-                    send(&[
-                        b"SETRANGE",
-                        name,
-                        (number * piece_size).to_string().as_bytes(),
-                        piece,
-                    ])?;
-                }
-                at.map_or(Ok(()), |at| send(&[b"PEXPIREAT", name, at]))
-            }
-            (Value::String(string), name, None) => send(&[b"SET", name, string]),
-            (Value::String(string), name, Some(at)) => send(&[b"SET", name, string, b"PXAT", at]),
-            (last, name, at) if value.earlier.is_none() && last.size() <= chunks::SIZE => send(&[
-                b"RESTORE",
-                name,
-                at.unwrap_or(b"0"),
-                &rdb::dump(last),
-                b"ABSTTL",
-                b"REPLACE",
-            ]),
-            (_, name, at) => {
-                send(&[b"DEL", name])?;
-                chunks::fill(name, value, &mut send)?;
-                chunks::expire_fields(name, value.last, &mut send)?;
-                at.map_or(Ok(()), |at| send(&[b"PEXPIREAT", name, at]))
-            }
-        }
+        replace_key(key, value, (string_size_max, piece_size), &mut send)
     }
 
     pub(super) fn library_commands(
@@ -221,5 +181,55 @@ impl Snapshot<'_, '_> {
             }
         }
         Ok(commands)
+    }
+}
+
+/// Leaves out a key that quorate can't store, or fails if the user has not agreed to that.
+pub(super) fn on_unsupported(
+    why: &str,
+    db: u64,
+    name: &[u8],
+    selection: &Selection,
+    report: &Report,
+) -> Result<(), Halt> {
+    if selection.skips_unsupported {
+        return Ok(report.leave_out(why, db, name)?);
+    }
+    Err(Halt::failed(format!(
+        "the key \"{}\" in database {db} can't be stored here ({why}); to leave out such keys, add --skip-unsupported",
+        display_key(name),
+    )))
+}
+
+/// Calls `send` with the commands that give `key` this value. A string above the first size is written in pieces of the
+/// second.
+pub(super) fn replace_key(
+    key: &Key<'_>,
+    value: Parted<'_>,
+    (string_size_max, piece_size): (usize, usize),
+    send: &mut chunks::Send<'_, Halt>,
+) -> Result<(), Halt> {
+    // The commands take the time 0 as invalid, or as no expiry.
+    let expiry = key.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
+    match (value.last, key.name, expiry.as_ref().map(String::as_bytes)) {
+        (Value::String(string), name, at) if string.len() > string_size_max => {
+            send(&[b"DEL", name])?;
+            // The last piece comes first, so that the string is allocated once.
+            for (number, piece) in string.chunks(piece_size).enumerate().rev() {
+                send(&[b"SETRANGE", name, (number * piece_size).to_string().as_bytes(), piece])?;
+            }
+            at.map_or(Ok(()), |at| send(&[b"PEXPIREAT", name, at]))
+        }
+        (Value::String(string), name, None) => send(&[b"SET", name, string]),
+        (Value::String(string), name, Some(at)) => send(&[b"SET", name, string, b"PXAT", at]),
+        (last, name, at) if value.earlier.is_none() && last.size() <= chunks::SIZE => {
+            send(&[b"RESTORE", name, at.unwrap_or(b"0"), &rdb::dump(last), b"ABSTTL", b"REPLACE"])
+        }
+        (_, name, at) => {
+            send(&[b"DEL", name])?;
+            chunks::fill(name, value, send)?;
+            chunks::expire_fields(name, value.last, send)?;
+            at.map_or(Ok(()), |at| send(&[b"PEXPIREAT", name, at]))
+        }
     }
 }

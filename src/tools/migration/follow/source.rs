@@ -54,6 +54,7 @@ pub(crate) struct Source {
     name: Option<String>,
     /// `None` unless the source is a whole quorate cluster.
     members: Option<Members>,
+    is_quorate: bool,
     /// Whether its log is followed, and not the backlog of one node.
     uses_log: bool,
 }
@@ -67,12 +68,13 @@ impl Source {
         one_node: bool,
     ) -> Result<Self, Failure> {
         let sentinel_options = sentinel.options(&options)?;
-        let mut members = None;
+        let (mut members, mut is_quorate) = (None, false);
         let kind = if is_sentinel(address, &sentinel_options)? {
             Kind::Sentinel
         } else {
             let state = Server::connect(address, &options)?.state()?;
-            members = (state.is_quorate() && !one_node).then(|| Members::new(address, &options));
+            is_quorate = state.is_quorate();
+            members = (is_quorate && !one_node).then(|| Members::new(address, &options));
             if state.is_in_cluster() && !one_node { Kind::Cluster } else { Kind::Server }
         };
         if kind != Kind::Sentinel && sentinel.primary.is_some() {
@@ -81,7 +83,16 @@ impl Source {
             )));
         }
         let (known, name) = (vec![address.clone()], sentinel.primary.clone());
-        Ok(Self { options, kind, known, sentinel_options, name, members, uses_log: false })
+        Ok(Self {
+            options,
+            kind,
+            known,
+            sentinel_options,
+            name,
+            members,
+            is_quorate,
+            uses_log: false,
+        })
     }
 
     /// Chooses the kind of stream that the positions of the target's `shards` belong to. Without any, that is the log
@@ -100,6 +111,10 @@ impl Source {
             },
         };
         Ok(())
+    }
+
+    pub(crate) const fn is_quorate(&self) -> bool {
+        self.is_quorate
     }
 
     pub(crate) const fn uses_log(&self) -> bool {

@@ -1,6 +1,7 @@
 //! `quorate import`: copies the keys of an RDB file, a running Redis or a Redis Cluster into a running cluster.
 
 mod append_only;
+mod cut_over;
 mod libraries;
 mod survey;
 
@@ -35,7 +36,7 @@ use tool::{
 
 use crate::{
     cluster::Cluster,
-    cut_over::{CutOver, CutOverOptions},
+    cut_over::options::CutOverOptions,
     follow::{
         Follow, Mode, Selection,
         source::{SentinelAccess, Source, behind_sentinel},
@@ -319,7 +320,7 @@ impl Import<'_> {
         }
         let source = Source::open(&address, self.source_options(&address)?, &self.sentinel, false)?;
         let options = (self.login)()?.for_targets(&to)?;
-        CutOver::new(source, to, options, limits)?.run(self.json, self.strict)
+        cut_over::run((&address, source), (to, options), limits, self.json, self.strict)
     }
 
     /// Copies the users of the `primaries` if `--copy-users` is given, and prints what became of each.

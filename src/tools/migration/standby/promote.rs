@@ -28,9 +28,10 @@ use super::{
     with_members,
 };
 use crate::{
-    cut_over::{CutOver, CutOverOptions},
+    cut_over::{CutOver, options::CutOverOptions},
     follow::{
         self,
+        events::claim,
         mirror::{accounts::Accounts, addresses, scripts, versions::Versions},
         position::{Point, Position},
         status::{self, IS_STANDBY, ShardStatus},
@@ -176,6 +177,11 @@ impl Promote {
     ) -> Result<(), Failure> {
         if shards.iter().any(|shard| shard.source.is_some()) {
             self.open_alone(cluster, "")?;
+            if claim::selection(shards).is_some() {
+                warn(format_args!(
+                    "the keys were copied one by one, and are a consistent state only if the source had stopped changing"
+                ));
+            }
         } else {
             if shards.iter().any(|shard| !shard.watch.is_empty()) {
                 former_source::set_state(cluster, shards[0].epoch, "")?;
@@ -264,7 +270,7 @@ impl Promote {
         if is_closed {
             await_feeder(standby, has_settled)?;
         }
-        let limits = CutOverOptions { max_pause: self.max_pause, stop_all_databases: false };
+        let limits = CutOverOptions { max_pause: Some(self.max_pause), stop_all_databases: false };
         let mut source = open_source(&node.address, options)?;
         source.choose_stream(&[])?;
         if !source.uses_log() {

@@ -46,7 +46,7 @@ pub(super) fn import(case: &Case, following: &Following, tool: Tool) -> Program 
     let (to, options) = (addresses(case, Side::Target), login(following));
     Box::new(move || {
         let login = &|| Ok(options.clone());
-        let cut_over = CutOverOptions { max_pause: MAX_PAUSE, stop_all_databases: false };
+        let cut_over = CutOverOptions { max_pause: None, stop_all_databases: false };
         let import = Import {
             source: format!("redis://{}", address(port)).into(),
             to: Some(to),

@@ -23,10 +23,10 @@ use crate::follow::{
 };
 
 /// How often the target is asked whether it still follows, and the source for its primaries.
-const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// A round that lasts this long ends a series of failures, even if the source sent nothing.
-const HEALTHY_AFTER: Duration = Duration::from_secs(10);
+pub(super) const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) struct Watcher<'s, 'a> {
     pub(super) source: &'s mut Source,

@@ -23,13 +23,14 @@ const NAMES_SIZE_MAX: usize = 1024 * 1024;
 
 /// The mismatches in one key.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     /// Sorted by part.
-    pub(super) mismatches: Vec<(Part, Mismatch)>,
+    pub(crate) mismatches: Vec<(Part, Mismatch)>,
     /// Whether some parts were not compared, because the types differ or there are too many mismatches.
-    pub(super) is_partial: bool,
+    pub(crate) is_partial: bool,
+    pub(crate) is_stream: bool,
     /// The approximate memory of the mismatches, in bytes.
-    pub(super) size: usize,
+    pub(crate) size: usize,
 }
 
 /// Looks up the parts that one side has on the other side, and records the mismatches.
@@ -57,7 +58,7 @@ impl Findings {
 }
 
 /// Returns the findings for each of the keys.
-pub(super) fn examine(
+pub(crate) fn examine(
     sides: &mut [Side; 2],
     names: &[&[u8]],
     tolerance_ms: u64,
@@ -73,6 +74,7 @@ pub(super) fn examine(
             found.add(Part::Type, [type_a.clone(), type_b.clone()]);
             found.is_partial = true;
         } else if let State::Text(type_name) = type_a {
+            found.is_stream = type_name == "stream";
             if !expiry_a.matches(expiry_b, tolerance_ms) {
                 found.add(Part::Expiry, [expiry_a.clone(), expiry_b.clone()]);
             }

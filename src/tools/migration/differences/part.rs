@@ -16,16 +16,16 @@ use tool::output::{count, display_key};
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 /// Number of bytes in one part of a string. A HyperLogLog fits into one in both of its encodings.
-pub(super) const BLOCK_SIZE: u64 = 32 * 1024;
+pub(crate) const BLOCK_SIZE: u64 = 32 * 1024;
 /// Number of bytes of a value that are kept for the report.
 const PREVIEW_SIZE: usize = 32;
 
 /// The ID of a stream entry, with the time in the upper half and the sequence number in the lower.
 #[derive(Clone, Copy, Debug, Hash, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct EntryId(pub(super) u128);
+pub(crate) struct EntryId(pub(super) u128);
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Part {
+pub(crate) enum Part {
     Type,
     Expiry,
     /// The bytes of a string from this multiple of [`BLOCK_SIZE`] on.
@@ -51,7 +51,7 @@ pub(super) enum Part {
 
 /// What one server has in a part, in a form that does not depend on the server.
 #[derive(Clone, Debug, Hash, PartialEq, Eq)]
-pub(super) enum State {
+pub(crate) enum State {
     Missing,
     /// The key or field exists, and has no expiry time.
     Persistent,
@@ -70,25 +70,25 @@ pub(super) enum State {
 }
 
 impl EntryId {
-    pub(super) fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let (ms, sequence) = str::from_utf8(text).ok()?.split_once('-')?;
         let (ms, sequence): (u64, u64) = (ms.parse().ok()?, sequence.parse().ok()?);
         Some(Self(u128::from(ms) << 64 | u128::from(sequence)))
     }
 
-    pub(super) fn next(self) -> Option<Self> {
+    pub(crate) fn next(self) -> Option<Self> {
         self.0.checked_add(1).map(Self)
     }
 }
 
 impl Part {
     /// Whether a Redis replica can differ from its primary in this part.
-    pub(super) const fn is_unreplicated(&self) -> bool {
+    pub(crate) const fn is_unreplicated(&self) -> bool {
         matches!(self, Self::EntriesRead(_) | Self::Consumer(..) | Self::Deliveries(..))
     }
 
     /// Returns the number of bytes in the names that the part contains.
-    pub(super) const fn names_size(&self) -> usize {
+    pub(crate) const fn names_size(&self) -> usize {
         match self {
             Self::Type
             | Self::Expiry
@@ -110,7 +110,7 @@ impl Part {
     }
 
     /// Returns a hash of the part together with its state.
-    pub(super) fn digest(&self, state: &State) -> u128 {
+    pub(crate) fn digest(&self, state: &State) -> u128 {
         let mut hasher = Xxh3Default::new();
         (self, state).hash(&mut hasher);
         hasher.digest128()
@@ -118,17 +118,17 @@ impl Part {
 }
 
 impl State {
-    pub(super) fn present() -> Self {
+    pub(crate) fn present() -> Self {
         Self::Text("present".to_owned())
     }
 
-    pub(super) fn bytes(bytes: &[u8]) -> Self {
+    pub(crate) fn bytes(bytes: &[u8]) -> Self {
         let preview = std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0));
         Self::Bytes { hash: xxh3_128(bytes), len: bytes.len(), preview }
     }
 
     /// Returns the state of the fields and values of a stream entry.
-    pub(super) fn words(words: &[&[u8]]) -> Self {
+    pub(crate) fn words(words: &[&[u8]]) -> Self {
         let mut state = Self::bytes(&words.join(&b' '));
         if let Self::Bytes { hash, .. } = &mut state {
             // A word may contain spaces, so the joined text alone is ambiguous.
@@ -140,7 +140,7 @@ impl State {
     }
 
     /// Returns the state of the first block of a string. Of a HyperLogLog, only the registers count.
-    pub(super) fn first_block(bytes: &[u8]) -> Self {
+    pub(crate) fn first_block(bytes: &[u8]) -> Self {
         match data::command::hyperloglog_registers(bytes) {
             Some(registers) => Self::Text(format!("HyperLogLog {:032x}", xxh3_128(&registers))),
             None => Self::bytes(bytes),
@@ -149,7 +149,7 @@ impl State {
 
     /// Returns the state for the DUMP of a JSON document or Bloom filter. Servers differ in how they write numbers, and
     /// in the order of an object's members after a deletion.
-    pub(super) fn module_value(payload: &[u8]) -> Option<Self> {
+    pub(crate) fn module_value(payload: &[u8]) -> Option<Self> {
         // A client may have given the key another type since.
         let Ok(rdb::Value::Module(value)) = rdb::load(payload, u64::MAX).ok()? else {
             return Some(Self::bytes(payload));
@@ -170,14 +170,14 @@ impl State {
         )))
     }
 
-    pub(super) fn score(text: &[u8]) -> Option<Self> {
+    pub(crate) fn score(text: &[u8]) -> Option<Self> {
         let score: f64 = str::from_utf8(text).ok()?.parse().ok()?;
         // Adding zero turns -0 into 0.
         Some(Self::Score((score + 0.0).to_bits()))
     }
 
     /// Whether two states count as the same. Expiry times may be `tolerance_ms` apart.
-    pub(super) fn matches(&self, other: &Self, tolerance_ms: u64) -> bool {
+    pub(crate) fn matches(&self, other: &Self, tolerance_ms: u64) -> bool {
         match (self, other) {
             (Self::Time(own), Self::Time(other)) => own.abs_diff(*other) <= tolerance_ms,
             _ => self == other,
@@ -239,7 +239,7 @@ impl fmt::Display for State {
     }
 }
 
-pub(super) fn quoted(name: &[u8]) -> String {
+pub(crate) fn quoted(name: &[u8]) -> String {
     format!("\"{}\"", display_key(name))
 }
 

@@ -9,7 +9,7 @@ use std::{
 
 use base::slot::{SLOTS, Slot};
 use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Targets, Value};
-use tool::Failure;
+use tool::{Failure, runtime};
 
 use super::query::{Features, Page, Query, list};
 use crate::{cluster::Cluster, scan::Server};
@@ -21,11 +21,13 @@ const SCAN_COUNT: &[u8] = b"1000";
 const REQUESTS_SIZE_MAX: usize = 32 * 1024;
 /// A connection that was unused for this long is opened anew, because the server may have closed it.
 const IDLE_MAX: Duration = Duration::from_secs(10);
+/// The default of `--expiry-tolerance` with Redis 6.2, which reports and replicates expiry times as times to live.
+const RELATIVE_EXPIRY_TOLERANCE: Duration = Duration::from_secs(1);
 /// The errors of SELECT for a database that the server does not have.
 const NO_DATABASE: [&str; 2] = ["ERR DB index is out of range", "ERR SELECT is not allowed"];
 
-pub(super) struct Side {
-    pub(super) features: Features,
+pub(crate) struct Side {
+    pub(crate) features: Features,
     /// The reply to INFO of each primary.
     infos: Vec<Value>,
     links: Vec<Link>,
@@ -38,7 +40,7 @@ pub(super) struct Side {
 
 /// The position of a scan of all keys.
 #[derive(Default)]
-pub(super) struct Cursor {
+pub(crate) struct Cursor {
     link: usize,
     position: Option<Vec<u8>>,
 }
@@ -49,10 +51,32 @@ struct Link {
     db: String,
 }
 
+/// Connects to a source and a target, and makes both show only what both can.
+pub(crate) fn connect(
+    source: (&Targets, &ConnectOptions),
+    target: (&Targets, &ConnectOptions),
+    is_replicated_only: bool,
+) -> Result<[Side; 2], Failure> {
+    let mut sides = [
+        Side::connect(source.0, source.1, "--source-password-file")?,
+        Side::connect(target.0, target.1, "--password-file")?,
+    ];
+    let is_before_7 = sides.iter().any(|side| side.features.is_before_7);
+    for side in &mut sides {
+        side.features = Features { is_before_7, is_replicated_only, ..side.features };
+    }
+    Ok(sides)
+}
+
+/// Returns how far apart two expiry times may be, unless the user says otherwise.
+pub(crate) const fn expiry_tolerance(sides: &[Side; 2]) -> Duration {
+    if sides[0].features.is_before_7 { RELATIVE_EXPIRY_TOLERANCE } else { Duration::ZERO }
+}
+
 impl Side {
     /// Connects to one of `targets`, and to the other primaries if it is a node of a Redis Cluster. `password_flag`
     /// gives the password for this side.
-    pub(super) fn connect(
+    fn connect(
         targets: &Targets,
         options: &ConnectOptions,
         password_flag: &str,
@@ -83,16 +107,16 @@ impl Side {
         Ok(Self { features, infos, links, cluster, owners, has_database: true })
     }
 
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         Vec::from_iter(self.links.iter().map(|link| link.remote.address.to_string())).join(",")
     }
 
     /// Returns the databases that INFO lists. There are none if the user may not run INFO.
-    pub(super) fn databases(&self) -> BTreeSet<u64> {
+    pub(crate) fn databases(&self) -> BTreeSet<u64> {
         self.infos.iter().flat_map(|info| Info::of(info).keyspace().into_keys()).collect()
     }
 
-    pub(super) fn select(&mut self, db: &str) -> Result<(), Failure> {
+    pub(crate) fn select(&mut self, db: &str) -> Result<(), Failure> {
         self.has_database = true;
         for link in self.links.iter_mut().filter(|link| link.db != db) {
             let reply = link.ask(&["SELECT", db])?;
@@ -108,7 +132,7 @@ impl Side {
     }
 
     /// Returns the next keys of the selected database, or `None` after the last.
-    pub(super) fn scan(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Vec<u8>>>, Failure> {
+    pub(crate) fn scan(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Vec<u8>>>, Failure> {
         let Some(link) = self.links.get_mut(cursor.link).filter(|_| self.has_database) else {
             return Ok(None);
         };
@@ -128,8 +152,21 @@ impl Side {
         Ok(Some(names))
     }
 
+    /// Returns those of the keys that the selected database lacks.
+    pub(crate) fn lacking(&mut self, names: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, Failure> {
+        let mut exists = vec![false; names.len()];
+        self.run(
+            &Vec::from_iter(names.iter().map(|name| (&name[..], Query::Type))),
+            |at, page| {
+                exists[at] = !page.parts.is_empty();
+                Ok(())
+            },
+        )?;
+        Ok(names.into_iter().zip(exists).filter(|(_, exists)| !exists).map(|it| it.0).collect())
+    }
+
     /// Sends queries about keys in pipelines, and calls `visit` with the index and the page of each, in any order.
-    pub(super) fn run(
+    pub(crate) fn run(
         &mut self,
         queries: &[(&[u8], Query)],
         mut visit: impl FnMut(usize, Page) -> Result<(), Failure>,
@@ -159,7 +196,7 @@ impl Side {
     }
 
     /// Calls `visit` with the name and the code of each function library of each primary.
-    pub(super) fn libraries(&mut self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), Failure> {
+    pub(crate) fn libraries(&mut self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), Failure> {
         for link in &mut self.links {
             let reply = link.ask(&["FUNCTION", "LIST", "WITHCODE"])?;
             if is_unknown_command(&reply) {
@@ -176,12 +213,12 @@ impl Side {
     }
 
     /// Returns the connection to each primary.
-    pub(super) fn primaries(&mut self) -> impl Iterator<Item = Result<&mut Remote, Failure>> {
+    pub(crate) fn primaries(&mut self) -> impl Iterator<Item = Result<&mut Remote, Failure>> {
         self.links.iter_mut().map(Link::fresh)
     }
 
     /// Fails if the scans may have missed keys, because slots of a Redis Cluster have moved since `connect`.
-    pub(super) fn check_slots(&self) -> Result<(), Failure> {
+    pub(crate) fn check_slots(&self) -> Result<(), Failure> {
         let Some((cluster, link)) = self.cluster.as_ref().zip(self.links.first()) else {
             return Ok(());
         };
@@ -195,7 +232,7 @@ impl Side {
 impl Link {
     fn new(remote: Remote, password_flag: &str) -> Result<Self, Failure> {
         let remote = remote.for_reading(password_flag)?;
-        Ok(Self { remote, used_at: Instant::now(), db: "0".to_owned() })
+        Ok(Self { remote, used_at: runtime::now(), db: "0".to_owned() })
     }
 
     fn has_command(&mut self, request: &[&str]) -> Result<bool, Failure> {
@@ -223,14 +260,14 @@ impl Link {
 
     /// Returns the connection, which it opens anew if it has been idle.
     fn fresh(&mut self) -> Result<&mut Remote, Failure> {
-        if self.used_at.elapsed() > IDLE_MAX {
+        if runtime::since(self.used_at) > IDLE_MAX {
             let connection = open(&self.remote.address, &self.remote.options);
             self.remote.connection = connection.map_err(|error| self.failure(error))?;
             if self.db != "0" {
                 self.remote.run(|connection| connection.call_checked(&["SELECT", &self.db]))?;
             }
         }
-        self.used_at = Instant::now();
+        self.used_at = runtime::now();
         Ok(&mut self.remote)
     }
 

@@ -9,12 +9,12 @@
 use super::part::State;
 
 /// Number of pauses between rounds that add up to the value of `--wait`.
-pub(super) const ROUNDS: u32 = 10;
+pub(crate) const ROUNDS: u32 = 10;
 /// A part that is undecided after this many rounds is reported as changing.
 const ROUNDS_MAX: u32 = 3 * (ROUNDS + 1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Undecided,
     Equal,
     /// Both sides kept changing, and never matched.
@@ -23,7 +23,7 @@ pub(super) enum Verdict {
 }
 
 #[derive(Debug)]
-pub(super) struct Mismatch {
+pub(crate) struct Mismatch {
     /// The state of each side when the count started. `None` once that side has changed.
     unchanged: [Option<State>; 2],
     /// Number of rounds since the count started.
@@ -32,12 +32,12 @@ pub(super) struct Mismatch {
 }
 
 impl Mismatch {
-    pub(super) fn new(states: [State; 2]) -> Self {
+    pub(crate) fn new(states: [State; 2]) -> Self {
         Self { unchanged: states.map(Some), count: 0, rounds: 0 }
     }
 
     /// Takes the states that one more round has read.
-    pub(super) fn observe(&mut self, states: [&State; 2], tolerance_ms: u64) -> Verdict {
+    pub(crate) fn observe(&mut self, states: [&State; 2], tolerance_ms: u64) -> Verdict {
         if states[0].matches(states[1], tolerance_ms) {
             return Verdict::Equal;
         }

@@ -1,8 +1,8 @@
 //! Reads whole keys, or single parts of them, from one side or from both at once.
 
-use std::{collections::VecDeque, panic, thread};
+use std::collections::VecDeque;
 
-use tool::Failure;
+use tool::{Failure, runtime};
 
 use super::{
     part::{BLOCK_SIZE, Part, State},
@@ -15,25 +15,26 @@ const PAGES_SIZE_MAX: u64 = 8 * 1024 * 1024;
 /// The expected size of the first page of a collection.
 const GUESSED_SIZE: u64 = 64 * 1024;
 /// Maximum number of parts that are requested together.
-pub(super) const PARTS_MAX: usize = 1024;
+pub(crate) const PARTS_MAX: usize = 1024;
 
 /// A key, and the queries that begin reading its value.
-pub(super) type Start<'k> = (&'k [u8], Vec<Query>);
+pub(crate) type Start<'k> = (&'k [u8], Vec<Query>);
 
 /// Runs `work` for both sides at the same time.
-pub(super) fn on_both<T: Send>(
+pub(crate) fn on_both<T: Send>(
     [a, b]: &mut [Side; 2],
     work: impl Fn(&mut Side) -> Result<T, Failure> + Sync,
 ) -> Result<[T; 2], Failure> {
-    thread::scope(|scope| {
-        let of_b = thread::Builder::new().spawn_scoped(scope, || work(b))?;
-        let of_a = work(a);
-        Ok([of_a?, of_b.join().unwrap_or_else(|cause| panic::resume_unwind(cause))?])
-    })
+    let mut of_b = Err(Failure::refused("a thread has ended early"));
+    let of_a = runtime::scope(|scope| {
+        scope.spawn(|| of_b = work(b));
+        work(a)
+    });
+    Ok([of_a?, of_b?])
 }
 
 /// Returns the state of each of these parts of keys.
-pub(super) fn states(side: &mut Side, parts: &[(&[u8], &Part)]) -> Result<Vec<State>, Failure> {
+pub(crate) fn states(side: &mut Side, parts: &[(&[u8], &Part)]) -> Result<Vec<State>, Failure> {
     let mut states = vec![State::Missing; parts.len()];
     for (parts, states) in parts.chunks(PARTS_MAX).zip(states.chunks_mut(PARTS_MAX)) {
         // Neighbors with the same query share it, because one reply has all consumers of a group.
@@ -62,7 +63,7 @@ pub(super) fn states(side: &mut Side, parts: &[(&[u8], &Part)]) -> Result<Vec<St
 /// Returns a hash of the value of each key, which does not depend on the order of its parts.
 ///
 /// Equal values can have different hashes, because a scan may return an element twice.
-pub(super) fn digests(side: &mut Side, keys: &[Start<'_>]) -> Result<Vec<u128>, Failure> {
+pub(crate) fn digests(side: &mut Side, keys: &[Start<'_>]) -> Result<Vec<u128>, Failure> {
     let mut sums = vec![0_u128; keys.len()];
     walk(side, keys, |key, parts| {
         let digests = parts.iter().map(|(part, state)| part.digest(state));
@@ -74,7 +75,7 @@ pub(super) fn digests(side: &mut Side, keys: &[Start<'_>]) -> Result<Vec<u128>, 
 
 /// Reads the values of keys, and calls `visit` with the index of a key and the parts in each page. A key is read no
 /// further once `visit` has returned false.
-pub(super) fn walk(
+pub(crate) fn walk(
     side: &mut Side,
     keys: &[Start<'_>],
     mut visit: impl FnMut(usize, Vec<(Part, State)>) -> Result<bool, Failure>,

@@ -16,30 +16,30 @@ const COUNT_MAX: u64 = 4096;
 /// The size in bytes that pages grow towards.
 const PAGE_SIZE: u64 = 1024 * 1024;
 /// Each page has at most this many times the elements of the one before.
-pub(super) const GROWTH: u64 = 8;
+pub(crate) const GROWTH: u64 = 8;
 /// The fields of XINFO STREAM that are compared. Redis 6.2 has only the first.
 const STREAM_FIELDS: [&str; 3] = ["last-generated-id", "entries-added", "max-deleted-entry-id"];
 
 /// How one server is read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Features {
+pub(crate) struct Features {
     /// Whether this server or the other is older than Redis 7.0, which added PEXPIRETIME and the counters of streams.
-    pub(super) is_before_7: bool,
+    pub(crate) is_before_7: bool,
     /// Whether this server has HPEXPIRETIME.
-    pub(super) has_field_expiry: bool,
+    pub(crate) has_field_expiry: bool,
     /// Whether the parts that Redis does not replicate are left out.
-    pub(super) is_replicated_only: bool,
+    pub(crate) is_replicated_only: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Collection {
+pub(crate) enum Collection {
     Hash,
     Set,
     SortedSet,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Query {
+pub(crate) enum Query {
     Type,
     Expiry,
     Dump,
@@ -81,17 +81,17 @@ pub(super) enum Query {
 
 /// What a reply contains.
 #[derive(Debug, Default)]
-pub(super) struct Page {
-    pub(super) parts: Vec<(Part, State)>,
+pub(crate) struct Page {
+    pub(crate) parts: Vec<(Part, State)>,
     /// The queries that continue reading the key.
-    pub(super) next: Vec<Query>,
+    pub(crate) next: Vec<Query>,
     /// The approximate size of the reply in bytes.
-    pub(super) size: u64,
+    pub(crate) size: u64,
 }
 
 impl Query {
     /// Returns the queries that begin reading a key of this type, or `None` if the type is unknown.
-    pub(super) fn first_for(type_name: &str) -> Option<Vec<Self>> {
+    pub(crate) fn first_for(type_name: &str) -> Option<Vec<Self>> {
         let count = FIRST_COUNT;
         let scan = |of| vec![Self::Scan { of, cursor: b"0".to_vec(), count }];
         Some(match type_name {
@@ -111,7 +111,7 @@ impl Query {
     }
 
     /// Returns the smallest query whose page has `part`, if the server has that.
-    pub(super) fn for_part(part: &Part, features: Features) -> Self {
+    pub(crate) fn for_part(part: &Part, features: Features) -> Self {
         match part.clone() {
             Part::Type => Self::Type,
             Part::Expiry => Self::Expiry,
@@ -133,7 +133,7 @@ impl Query {
         }
     }
 
-    pub(super) fn append_to(&self, key: &[u8], features: Features, out: &mut Vec<u8>) {
+    pub(crate) fn append_to(&self, key: &[u8], features: Features, out: &mut Vec<u8>) {
         let mut append = |words: &[&[u8]]| append_request(words, out);
         match self {
             Self::Dump => append(&[b"DUMP", key]),
@@ -178,7 +178,7 @@ impl Query {
     }
 
     /// Interprets the reply. Returns `None` if it is an unexpected error, or has the wrong form.
-    pub(super) fn page(&self, reply: &Value, features: Features) -> Option<Page> {
+    pub(crate) fn page(&self, reply: &Value, features: Features) -> Option<Page> {
         let mut page = Page { size: size_of_reply(reply), ..Page::default() };
         if is_gone(reply) {
             return Some(page);
@@ -356,7 +356,7 @@ fn word(value: impl ToString) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
-pub(super) fn list(reply: &Value) -> Option<&[Value]> {
+pub(crate) fn list(reply: &Value) -> Option<&[Value]> {
     if let Value::Array(elements) = reply { Some(elements) } else { None }
 }
 

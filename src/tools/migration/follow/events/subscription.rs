@@ -1,0 +1,182 @@
+//! Receives the keyspace events of one primary, in a thread that never waits for the target.
+//!
+//! The thread sends PING again and again. The reply comes behind all earlier events, so it shows up to when they are
+//! complete.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io, mem,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use client::{Connection, Remote, Value, append_request, elements};
+use tool::runtime::{self, Monitor, Scope};
+
+use super::Key;
+use crate::follow::halt::Halt;
+
+/// The source may have either kind of channel. Once one has had an event, the other is only a burden.
+const PATTERNS: [&str; 2] = ["__keyevent@*__:*", "__keyspace@*__:*"];
+const PING_INTERVAL: Duration = Duration::from_millis(10);
+/// A primary that sends nothing for this long is lost.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// Maximum memory for the names of changed keys, at all primaries together.
+const CHANGES_SIZE_MAX: usize = 32 * 1024 * 1024;
+/// The memory for a key besides its name.
+const KEY_COST: usize = 64;
+/// Maximum number of distinct names of events that are remembered.
+const EVENT_NAMES_MAX: usize = 256;
+/// These events come with others, or from a read.
+const IGNORED: [&[u8]; 2] = [b"keymiss", b"new"];
+
+/// What has arrived since it was last taken.
+#[derive(Default)]
+pub(super) struct Arrived {
+    pub(super) keys: BTreeSet<Key>,
+    pub(super) events: BTreeSet<String>,
+    /// Whether keys were dropped, because there were too many.
+    pub(super) has_overflowed: bool,
+    size: usize,
+}
+
+#[derive(Default)]
+struct Shared {
+    arrived: Arrived,
+    /// All events before this time have arrived.
+    complete_at: Option<Instant>,
+    /// Why the thread has ended, or is to end.
+    end: Option<String>,
+}
+
+pub(super) struct Subscription(Arc<Monitor<Shared>>);
+
+impl Subscription {
+    /// Subscribes at one of `primaries` servers.
+    pub(super) fn start(
+        scope: &Scope<'_, '_>,
+        mut remote: Remote,
+        primaries: usize,
+    ) -> Result<Self, Halt> {
+        remote.set_timeout(SILENCE_MAX).map_err(Halt::lost)?;
+        for pattern in PATTERNS {
+            if let Err(why) = remote.ask(&["PSUBSCRIBE", pattern]).map_err(Halt::lost)? {
+                let why = remote.refusal(&["PSUBSCRIBE"], &why);
+                return Err(Halt::refused(format!("{why}; the user needs &* +@pubsub")));
+            }
+        }
+        let shared = Arc::<Monitor<Shared>>::default();
+        let own = Arc::clone(&shared);
+        scope.spawn(move || {
+            if let Err(error) = receive(&mut remote.connection, &own, CHANGES_SIZE_MAX / primaries)
+            {
+                let why = format!("lost the events of {}: {error}", remote.address);
+                own.update(|shared| shared.end = Some(why));
+            }
+        });
+        Ok(Self(shared))
+    }
+
+    /// Waits for all events before `time`, and takes what has arrived.
+    pub(super) fn take(&self, time: Instant) -> Result<Arrived, Halt> {
+        let is_ready = |it: &Shared| it.complete_at >= Some(time) || it.end.is_some();
+        let mut shared = self.0.wait_until(Duration::MAX, is_ready);
+        match &shared.end {
+            Some(why) => Err(Halt::Lost(why.clone())),
+            None => Ok(mem::take(&mut shared.arrived)),
+        }
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.0.update(|shared| shared.end = Some(String::new()));
+    }
+}
+
+impl Arrived {
+    fn add(&mut self, db: u64, name: &[u8], event: &[u8], size_max: usize) {
+        let event = String::from_utf8_lossy(event);
+        if !self.events.contains(&*event) && self.events.len() < EVENT_NAMES_MAX {
+            self.events.insert(event.into_owned());
+        }
+        if self.size >= size_max {
+            self.has_overflowed = true;
+        } else if self.keys.insert((db, name.to_vec())) {
+            self.size += name.len() + KEY_COST;
+        }
+    }
+}
+
+fn receive(
+    connection: &mut Connection,
+    shared: &Monitor<Shared>,
+    size_max: usize,
+) -> io::Result<()> {
+    let mut patterns = BTreeMap::from(PATTERNS.map(|pattern| (pattern.as_bytes(), false)));
+    while shared.lock().end.is_none() {
+        let (sent, mut requests) = (runtime::now(), Vec::new());
+        if patterns.len() > 1
+            && patterns.values().any(|has_events| *has_events)
+            && let Some((other, _)) = patterns.clone().into_iter().min_by_key(|(_, has)| *has)
+        {
+            patterns.remove(other);
+            append_request(&[b"PUNSUBSCRIBE", other], &mut requests);
+        }
+        append_request(&["PING"], &mut requests);
+        connection.send(&requests)?;
+        loop {
+            let message = connection.read_message()?;
+            if let Some(why) = message.error() {
+                return Err(io::Error::other(why.to_owned()));
+            }
+            match elements(&message) {
+                [_, Value::Bulk(pattern), Value::Bulk(channel), Value::Bulk(text)] => {
+                    patterns.get_mut(&pattern[..]).into_iter().for_each(|has| *has = true);
+                    if let Some((db, name, event)) = parse(channel, text) {
+                        shared.lock().arrived.add(db, name, event, size_max);
+                    }
+                }
+                [_, _, _] => {}
+                _ => break,
+            }
+        }
+        shared.update(|shared| shared.complete_at = Some(sent));
+        runtime::sleep(PING_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Returns the database, the key and the event of a message, if it reports a change.
+fn parse<'a>(channel: &'a [u8], text: &'a [u8]) -> Option<(u64, &'a [u8], &'a [u8])> {
+    let (kind, rest) = channel.split_at_checked("__keyevent@".len())?;
+    let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    let db = str::from_utf8(&rest[..digits]).ok()?.parse().ok()?;
+    let suffix = rest[digits..].strip_prefix(b"__:")?;
+    let (name, event) = if kind == b"__keyevent@" { (text, suffix) } else { (suffix, text) };
+    (!IGNORED.contains(&event)).then_some((db, name, event))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_kinds_of_channel_name_the_key() {
+        let expected = Some((12, &b"a__:\xff"[..], &b"set"[..]));
+        assert_eq!(parse(b"__keyevent@12__:set", b"a__:\xff"), expected);
+        assert_eq!(parse(b"__keyspace@12__:a__:\xff", b"set"), expected);
+        for channel in ["__keyevent@0__:keymiss", "__keyevent@x__:set", "__keyevent@0", ""] {
+            assert_eq!(parse(channel.as_bytes(), b"a"), None, "{channel}");
+        }
+    }
+
+    #[test]
+    fn too_many_keys_are_reported() {
+        let mut arrived = Arrived::default();
+        for (name, has_overflowed) in [("a", false), ("a", false), ("b", false), ("c", true)] {
+            arrived.add(0, name.as_bytes(), b"set", 2 * KEY_COST);
+            assert_eq!(arrived.has_overflowed, has_overflowed, "{name}");
+        }
+    }
+}
