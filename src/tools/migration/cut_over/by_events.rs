@@ -276,7 +276,7 @@ impl<'a> CutOverByEvents<'a> {
                 warn(format_args!("comparing all keys again, because {doubt}"));
                 tracker.request_pass();
             }
-            let quiet = runtime::since(tracker.progress().written);
+            let quiet = runtime::since(tracker.progress().written.max(asked));
             if tracker.is_complete() && quiet >= QUIET_TIME {
                 return Ok(tracker.progress().written);
             } else if !tracker.has_pass() && quiet >= BUSY_TIMEOUT {

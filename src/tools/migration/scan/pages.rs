@@ -1,7 +1,7 @@
 //! Reads collections with the commands of their types, a page at a time.
 //!
-//! That needs no DUMP, and does not hold up the server. If a key changes meanwhile, the result is a valid value that the
-//! key may never have had.
+//! That needs no DUMP, and does not hold up the server. If a key changes meanwhile, the result is a valid value that
+//! the key may never have had.
 
 use std::collections::BTreeSet;
 

@@ -179,7 +179,7 @@ impl Promote {
             self.open_alone(cluster, "")?;
             if claim::selection(shards).is_some() {
                 warn(format_args!(
-                    "the keys were copied one by one, and are a consistent state only if the source had stopped changing"
+                    "the keys were copied one by one, and are consistent only if the source had stopped changing"
                 ));
             }
         } else {

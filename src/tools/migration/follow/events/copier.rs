@@ -28,6 +28,8 @@ use crate::{
 
 /// Maximum number of keys that are read together. The source's clients wait for each pipeline.
 const BATCH_LEN_MAX: usize = 64;
+/// A longer string is written in pieces, so that it is in memory only once.
+const STRING_SIZE_MAX: usize = 16 * 1024 * 1024;
 
 /// Gets the name and the value of each key that is copied, or `None` if it is deleted.
 pub(super) type OnCopied<'a> = dyn FnMut(&[u8], Option<&Value>) + 'a;
@@ -59,6 +61,11 @@ impl Readers {
         primaries.iter().map(connect).collect::<Result<_, _>>().map(Self)
     }
 
+    /// Keeps the servers from closing idle connections.
+    pub(super) fn keep_alive(&mut self) -> Result<(), Failure> {
+        self.0.iter_mut().try_for_each(|(_, server)| server.remote().call(&["PING"]).map(drop))
+    }
+
     /// Copies keys of the source's database `db`, and deletes those that it lacks.
     pub(super) fn copy(
         &mut self,
@@ -74,10 +81,11 @@ impl Readers {
             for some in Vec::from_iter(names.iter().copied().filter(is_own)).chunks(BATCH_LEN_MAX) {
                 let (mut gone, mut halt) = (BTreeSet::from_iter(some.iter().copied()), None);
                 let read = server.read(db, some, &mut |found| {
-                    let name = batches.take(db, &found, on_copied);
-                    let name =
-                        name.map_err(|why| Failure::refused(format!("{:?}", halt.insert(why))));
-                    name.map(|name| _ = gone.remove(name))
+                    match batches.take(db, &found, on_copied) {
+                        Ok(name) => _ = gone.remove(name),
+                        Err(why) => halt = Some(why),
+                    }
+                    halt.as_ref().map_or(Ok(()), |_| Err(Failure::refused("the copy has stopped")))
                 });
                 read.map_err(|failure| halt.unwrap_or_else(|| Halt::lost(failure)))?;
                 for name in gone {
@@ -145,7 +153,7 @@ impl<'a> Batches<'a> {
                     Ok(value) => {
                         let send = &mut |words: &[&[u8]]| self.add(db, key.name, words);
                         let whole = Parted { earlier: None, last: value };
-                        snapshot::replace_key(key, whole, (usize::MAX, BATCH_SIZE), send)?;
+                        snapshot::replace_key(key, whole, (STRING_SIZE_MAX, BATCH_SIZE), send)?;
                         self.report.keys.fetch_add(1, Relaxed);
                         on_copied(key.name, Some(value));
                         return Ok(key.name);

@@ -82,13 +82,14 @@ impl Counters {
         let has_evicted = self.evictions > earlier.evictions;
         let names = names.map(String::as_str).chain(has_evicted.then_some(EVICTED));
         let commands = Vec::from_iter(names.filter_map(|it| Some((it.to_owned(), effect(it)?))));
+        let is_partial = was_reset || self.calls.is_empty();
         let (may_have_changed, has_changed) = match self.changes.zip(earlier.changes) {
-            Some((now, before)) => (now != before, now.0 == before.0 && now.1 > before.1),
-            None => (was_reset || !commands.is_empty(), false),
+            Some((now, before)) if now.0 == before.0 => (now != before, now.1 > before.1),
+            _ => (is_partial || !commands.is_empty(), false),
         };
         Activity {
             commands,
-            is_partial: was_reset || self.calls.is_empty(),
+            is_partial,
             may_have_changed: may_have_changed || has_evicted,
             has_changed,
         }
@@ -118,13 +119,14 @@ mod tests {
     fn a_save_or_a_reset_hides_what_has_happened() {
         let info = |saved, changes, calls| {
             format!(
-                "rdb_last_save_time:{saved} rdb_changes_since_last_save:{changes} cmdstat_info:calls={calls}"
+                "rdb_last_save_time:{saved} rdb_changes_since_last_save:{changes} cmdstat_lpop:calls={calls}"
             )
         };
         for (later, expected) in [
             (info(1, 5, 9), [false, false, false]),
             (info(1, 6, 9), [false, true, true]),
             (info(2, 5, 9), [false, true, false]),
+            (info(2, 0, 5), [false, false, false]),
             (info(1, 5, 2), [true, false, false]),
         ] {
             let it = since(&info(1, 5, 5), &later);

@@ -53,6 +53,8 @@ struct History {
     /// The events of the last poll. Some belong to commands that the next reading counts.
     events: BTreeSet<String>,
     has_had_events: bool,
+    /// Whether the last poll has shown a change. Its command may be counted only in the next.
+    may_have_changed: bool,
     silent_readings: u32,
 }
 
@@ -93,7 +95,8 @@ impl Listener {
             activities.push(counters.since(&earlier));
         }
         let counted = runtime::now();
-        for (primary, activity) in self.primaries.iter_mut().zip(activities) {
+        for (primary, mut activity) in self.primaries.iter_mut().zip(activities) {
+            primary.history.drop_idle_commands(&mut activity);
             let (arrived, address) = (primary.subscription.take(counted)?, &primary.remote.address);
             if let Some(gap) = primary.history.check(address, &activity, &arrived.events)? {
                 news.gap = Some(gap);
@@ -151,7 +154,7 @@ impl News {
                     let name = name.to_uppercase();
                     self.gap = Some(format!("{primary} has run {name}, which has no events"));
                 }
-                Effect::Groups => self.changes_groups |= activity.may_have_changed,
+                Effect::Groups => self.changes_groups = true,
                 Effect::Definitions => self.changes_definitions = true,
                 Effect::Events(..) | Effect::Harmless | Effect::Unannounced => {}
             }
@@ -160,6 +163,17 @@ impl News {
 }
 
 impl History {
+    /// Forgets the commands that have changed no key, such as the polls of idle workers.
+    fn drop_idle_commands(&mut self, activity: &mut Activity) {
+        if !mem::replace(&mut self.may_have_changed, activity.may_have_changed)
+            && !activity.may_have_changed
+        {
+            activity
+                .commands
+                .retain(|(_, effect)| matches!(effect, Effect::Gap | Effect::Definitions));
+        }
+    }
+
     /// Fails if the primary lacks events. Returns why it may have lacked some, if it is too early to tell.
     fn check(
         &mut self,
@@ -184,7 +198,7 @@ impl History {
         let arrived = recent().map(|event| Classes::of_event(event));
         let arrived = arrived.fold(Classes::default(), |all, one| all | one);
         for (name, effect) in &activity.commands {
-            // ZINCRBY is the only such command whose event is not named after a command.
+            // The event of ZINCRBY is `zincr`, which names no command.
             if let Effect::Events(classes, true) = effect
                 && !classes.missing_in(arrived).is_empty()
                 && !recent().any(|event| name.starts_with(event))
@@ -200,9 +214,7 @@ impl History {
 impl Evidence {
     fn add(&mut self, activity: &Activity, arrived: &Arrived) {
         arrived.events.iter().for_each(|it| self.proven = self.proven | Classes::of_event(it));
-        if !activity.may_have_changed {
-            return;
-        } else if activity.is_partial {
+        if activity.is_partial && activity.may_have_changed {
             self.needed.insert(String::new(), Classes::UNKNOWN);
         }
         for (name, effect) in &activity.commands {

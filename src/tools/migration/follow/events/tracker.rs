@@ -166,7 +166,7 @@ impl<'a> Connections<'a> {
 }
 
 impl Tracker<'_> {
-    /// Does one step, and returns the reason if it has noticed a gap. With `hurries`, no key has to wait.
+    /// Does one step, and returns the reason if a gap has made another pass necessary. With `hurries`, no key has to wait.
     pub(crate) fn step(
         &mut self,
         source: &mut Source,
@@ -183,7 +183,7 @@ impl Tracker<'_> {
         if news.has_writes {
             self.progress.written = now;
         }
-        self.needs_pass |= news.gap.is_some();
+        let gap = news.gap.filter(|_| !mem::replace(&mut self.needs_pass, true));
         if self.pass.is_none() && mem::take(&mut self.needs_pass) {
             self.begin_pass();
             news.changes_definitions = true;
@@ -206,11 +206,12 @@ impl Tracker<'_> {
         let oldest = self.backlog.oldest().map_or(polled, |oldest| oldest.min(polled));
         self.progress.as_of = (!self.has_pass()).then_some(oldest);
         self.publish_age();
-        Ok(news.gap)
+        Ok(gap)
     }
 
     fn check_primaries(&mut self, source: &mut Source) -> Result<(), Halt> {
         self.progress.watched = runtime::now();
+        self.links.readers.keep_alive().map_err(Halt::lost)?;
         if source.primaries().map_err(Halt::lost)?.map_err(Halt::Unstable)? != self.links.primaries
         {
             let source = &self.links.report.source;

@@ -76,7 +76,9 @@ impl Session<'_> {
             let Err(halt) = self.track(&mut tracker, primaries, loss::total_keys(&sizes));
             report.set_as_of(None, false);
             Ok(match halt {
-                Halt::Overtaken if self.is_taken_by_cut_over() => Halt::CopyAnew(String::new()),
+                Halt::Overtaken if self.is_taken_by_cut_over() => {
+                    Halt::CopyAnew("a cut-over has begun".to_owned())
+                }
                 halt => halt,
             })
         })
