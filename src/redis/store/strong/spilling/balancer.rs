@@ -30,7 +30,7 @@ const RECENT_PART: u64 = 8;
 /// The third kind is spilled once the limit is exceeded by itself divided by this.
 const TOLERATED_PART: u64 = 2;
 /// The queue of writes may have this many times the entries that are not stale. For each new one beyond that, as many
-/// old ones are dropped or moved to its end.
+/// old ones are looked at.
 const STALE_FACTOR: u64 = 2;
 /// A page of records is written before it is full once this many batches of leaves have come between them.
 const BATCHES_PER_PAGE_MAX: usize = 8;
@@ -192,10 +192,8 @@ impl Balancer {
             // Each undo adds an entry with the old version. Those become stale only when their key is cold.
             if excess(&self.order, stored, 2 * STALE_FACTOR) && !self.is_resting {
                 self.is_resting = self.spill_oldest(stored, 0) == Progress::Refused;
-            } else if let Some(write) = self.order.pop()
-                && find(stored, write).is_some()
-            {
-                self.order.push(write);
+            } else {
+                self.order.drop_next_if(|write| find(stored, write).is_none());
             }
         }
     }

@@ -238,6 +238,22 @@ fn a_snapshot_and_a_drain_read_each_page_about_once_and_ahead() {
     assert!(file.stats().reads <= 2 * pages + pages / 10 && scratch.hinted() >= hinted + used);
 }
 
+/// Each job of BullMQ comes with writes to the same few keys, whose entries become stale.
+#[test]
+fn jobs_share_pages_in_their_order_although_other_keys_change_between_them() {
+    let (mut tables, file, _) = spilling(SpillSizes::DEFAULT, 2 << 20);
+    for number in 3..6000 {
+        [0, 1, 2, number]
+            .into_iter()
+            .for_each(|key| set(&mut tables, key, if key < 3 { 100 } else { 4000 }));
+    }
+    for number in 3..6000_usize {
+        assert!(tables.keys.get(DB, &number.to_be_bytes()).is_some());
+        tables.balance();
+    }
+    assert!(file.stats().reads <= file.stats().writes, "{:?}", file.stats());
+}
+
 #[test]
 fn replacing_deleting_and_trimming_read_only_the_leaves_that_are_cut() {
     let (mut tables, file, _) = spilling(SpillSizes::DEFAULT, 0);

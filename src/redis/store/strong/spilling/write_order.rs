@@ -13,12 +13,17 @@ const BLOCK_LEN: usize = 4096;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct WriteOrder {
-    /// No block is empty.
-    blocks: VecDeque<VecDeque<Write>>,
+    /// The entries that the search for stale ones has passed, and the later ones.
+    passed: Queue,
+    rest: Queue,
     len: usize,
     /// The sum of the entries' sizes.
     size: u64,
 }
+
+/// No block is empty.
+#[derive(Clone, Debug, Default)]
+struct Queue(VecDeque<VecDeque<Write>>);
 
 /// Enough of a write to find its record.
 #[derive(Clone, Copy, Debug)]
@@ -63,31 +68,56 @@ impl WriteOrder {
     }
 
     pub(super) fn front(&self) -> Option<Write> {
-        self.blocks.front()?.front().copied()
+        self.passed.0.front().or_else(|| self.rest.0.front())?.front().copied()
     }
 
     /// Gives the last entry the version of `write`, if it is for the same key. Returns whether it was.
     #[inline]
     pub(super) fn renew_last(&mut self, write: Write) -> bool {
         let place = |it: &Write| (it.database, it.slot, it.fingerprint);
-        let last = self.blocks.back_mut().and_then(VecDeque::back_mut);
+        let last = self.rest.0.back_mut().and_then(VecDeque::back_mut);
         let Some(last) = last.filter(|last| place(last) == place(&write)) else { return false };
         last.version = write.version;
         true
     }
 
     pub(super) fn push(&mut self, write: Write) {
-        if self.blocks.back().is_none_or(|last| last.len() == BLOCK_LEN) {
-            self.blocks.push_back(VecDeque::new());
-        }
-        self.blocks.back_mut().expect("a block has room").push_back(write);
+        self.rest.push(write);
         (self.len, self.size) = (self.len + 1, self.size + u64::from(write.size));
     }
 
     pub(super) fn pop(&mut self) -> Option<Write> {
-        let write = self.blocks.front_mut()?.pop_front()?;
-        self.blocks.pop_front_if(|first| first.is_empty());
+        let write = self.passed.pop().or_else(|| self.rest.pop())?;
         (self.len, self.size) = (self.len - 1, self.size - u64::from(write.size));
+        Some(write)
+    }
+
+    /// Looks at the next entry, and drops it if it is stale. After the last it begins again. The others keep their
+    /// order.
+    pub(super) fn drop_next_if(&mut self, is_stale: impl FnOnce(Write) -> bool) {
+        if self.rest.0.is_empty() {
+            std::mem::swap(&mut self.passed, &mut self.rest);
+        }
+        let Some(write) = self.rest.pop() else { return };
+        if is_stale(write) {
+            (self.len, self.size) = (self.len - 1, self.size - u64::from(write.size));
+        } else {
+            self.passed.push(write);
+        }
+    }
+}
+
+impl Queue {
+    fn push(&mut self, write: Write) {
+        if self.0.back().is_none_or(|last| last.len() == BLOCK_LEN) {
+            self.0.push_back(VecDeque::new());
+        }
+        self.0.back_mut().expect("a block has room").push_back(write);
+    }
+
+    fn pop(&mut self) -> Option<Write> {
+        let write = self.0.front_mut()?.pop_front()?;
+        self.0.pop_front_if(|first| first.is_empty());
         Some(write)
     }
 }
