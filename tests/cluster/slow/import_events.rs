@@ -187,6 +187,8 @@ fn a_cut_over_brings_every_acknowledged_write_even_without_its_events() {
         assert_eq!(compare(&redis, &nodes).code, Some(0));
         assert!(tool.wait().success(), "{}", tool.logged());
         assert_eq!(nodes.client(1).ask("SET own 1"), "OK");
+        let again = ["import", &redis.url("app"), "--cut-over", "--to", &address(&nodes)];
+        expect_refusal(&quorate(&again), 1, &["nothing is left to do"]);
     }
 }
 

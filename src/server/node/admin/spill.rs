@@ -67,7 +67,10 @@ fn slow_problem(node: &Node) -> Option<Advice> {
             "this node waits for its scratch file {} % of the time, and so do its clients",
             node.capacity.spilling.waits.percent
         );
-        Advice::by_hand(text, "put spill-dir on a faster local disk, or add memory")
+        Advice::by_hand(
+            text,
+            "put spill-dir on a faster local disk, or restart it with more memory",
+        )
     })
 }
 

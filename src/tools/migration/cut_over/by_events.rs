@@ -75,7 +75,7 @@ impl<'a> CutOverByEvents<'a> {
         let (source, to) = (&self.report.source, &self.report.to);
         let mut warnings = Vec::from_iter(self.report.left_out());
         warnings.push(match stop.paused.is_empty() {
-            true => format!("{source} still takes writes, and {to} does not get them"),
+            true => format!("{source} is not paused; if a client writes to it from now on, {to} will lack that write"),
             false => format!(
                 "a restart or a failover of {source} ends its pause, and it then takes writes again"
             ),

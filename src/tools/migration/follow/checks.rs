@@ -90,8 +90,8 @@ pub(super) fn check_empty(
         if count > 0 {
             let (to, count) = (&target.nodes.addresses, keys(count));
             let text = format!(
-                "{to} is not empty: it has {count} in database {db}. To delete them, run this command once with \
-                 --replace-all"
+                "{to} is not empty: it has {count} in database {db}. After a cut-over these are the live data, and \
+                 there is nothing left to follow. Otherwise, to delete them, run this command once with --replace-all"
             );
             return Err(Failure::Refused(text));
         }

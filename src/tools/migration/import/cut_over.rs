@@ -15,14 +15,23 @@ pub(super) fn run(
     is_json: bool,
     is_strict: bool,
 ) -> Result<(), Failure> {
-    let mut selection = None;
+    let mut shards = Vec::new();
     if !source.is_quorate() {
         let reply =
             Remote::connect_any(&to, &login, BUSY_TIMEOUT)?.request(&["FOLLOW", "STATUS"])?;
-        selection = status::parse(&reply).and_then(|shards| claim::selection(&shards));
+        shards = status::parse(&reply).unwrap_or_default();
     }
-    let Some(selection) = &selection else {
-        return CutOver::new(source, to, login, options)?.run(is_json, is_strict);
+    let Some(selection) = &claim::selection(&shards) else {
+        // Only a fence shows that an open target has all writes, and a source without CONFIG has none.
+        let is_open = !shards.is_empty() && shards.iter().all(|shard| shard.source.is_none());
+        let open = Failure::Remote(format!(
+            "{to} takes writes, and does not follow {address}. If a cut-over has opened it, nothing is left to do; \
+             otherwise start `quorate import --follow` first"
+        ));
+        let cut_over = CutOver::new(source, to, login, options);
+        return cut_over
+            .map_err(|failure| if is_open { open } else { failure })?
+            .run(is_json, is_strict);
     };
     let report = &Report::new(source_name(address), to.to_string(), true);
     let patience = login.timeout().unwrap_or(BUSY_TIMEOUT);

@@ -27,7 +27,7 @@ const FOUND_STEPS: usize = 1024;
 /// Reading a JSON document copies this many bytes in a step.
 const COPIED_PER_STEP: usize = 16;
 /// A step takes about this long. Waiting for a cold document counts at that rate (D7).
-const NANOS_PER_STEP: u64 = 256;
+const NANOS_PER_STEP: u64 = 32;
 /// A scan finds at most this many keys before they are indexed.
 const FOUND_MAX: usize = 64;
 

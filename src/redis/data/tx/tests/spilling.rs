@@ -181,16 +181,15 @@ fn a_pipeline_pauses_once_it_has_waited_for_the_file() {
 }
 
 #[test]
-fn a_slice_of_indexing_ends_once_it_has_waited_for_the_file() {
-    let mut host = Host::new(4, 1);
-    (0..LEN).for_each(|number| _ = host.lead(&ask(&format!("HSET {number} text {}", job(number)))));
-    host.tables.forget_undo(host.tables.savepoint());
-    let mut host = host.cold();
-    host.lead(&ask("FT.CREATE index SCHEMA absent NUMERIC"));
-    let waited = |host: &Host| host.tables.spilling.file().expect("a file").waited_nanos();
-    let (before, now) = (waited(&host), Now { mono: Instant::ZERO, wall_ms: host.wall_ms });
-    search::run_turn(&mut host.tables, now, 1 << 20, (None, usize::MAX));
-    // The scan takes 1,024 steps for each document, and a read about 400.
-    let reads = (waited(&host) - before) / 100_000;
-    assert!((1..800).contains(&reads), "{reads}");
+fn a_slice_of_indexing_counts_its_waits_for_the_file() {
+    let mut hot = Host::new(4, 1);
+    (0..LEN).for_each(|number| _ = hot.lead(&ask(&format!("HSET {number} text {}", job(number)))));
+    hot.tables.forget_undo(hot.tables.savepoint());
+    let [hot, cold] = [hot.clone(), hot.cold()].map(|mut host| {
+        host.lead(&ask("FT.CREATE index SCHEMA absent NUMERIC"));
+        let now = Now { mono: Instant::ZERO, wall_ms: host.wall_ms };
+        let mut turn = || search::run_turn(&mut host.tables, now, 1 << 16, (None, usize::MAX));
+        (0..LEN).take_while(|_| turn().is_some()).count()
+    });
+    assert!(cold > hot + hot / 4, "{cold} {hot}");
 }

@@ -2,7 +2,7 @@
 //!
 //! 1. The middle of lists and streams that are being changed. They are read in order, which costs least.
 //! 2. The keys that were written longest ago, except those of the latest writes.
-//! 3. Other large trees that are being changed, and only well above the limit: each change would read a random leaf.
+//! 3. Other large trees that are being changed, and only somewhat above the limit: each change would read a random leaf.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,8 +27,11 @@ use base::record::{Record, Version};
 /// The latest writes stay hot up to the limit divided by this, so that a node whose keys alone exceed the limit does
 /// not spill each value between two commands.
 const RECENT_PART: u64 = 8;
-/// The third kind is spilled once the limit is exceeded by itself divided by this.
-const TOLERATED_PART: u64 = 2;
+/// The third kind is spilled once the limit is exceeded by itself divided by this. That must be well below a half, at
+/// which the node concludes that nothing more can be spilled.
+const TOLERATED_PART: u64 = 8;
+/// The same for the leaves that a snapshot shares.
+const SHARED_PART: u64 = 2;
 /// The queue of writes may have this many times the entries that are not stale. For each new one beyond that, as many
 /// old ones are looked at.
 const STALE_FACTOR: u64 = 2;
@@ -165,12 +168,13 @@ impl Balancer {
         let goal = self.last_hot.min(hot(self, stored)).saturating_sub(batch).max(self.hot_max);
         let mut progress = if self.is_resting { Progress::Refused } else { Progress::Made };
         while progress == Progress::Made && hot(self, stored) > goal {
-            let is_far_above = hot(self, stored) - self.hot_max > self.hot_max / TOLERATED_PART;
-            progress = self.spill_busy(0, stored, round.has_snapshot && !is_far_above);
+            let excess = hot(self, stored) - self.hot_max;
+            let skips_shared = round.has_snapshot && excess <= self.hot_max / SHARED_PART;
+            progress = self.spill_busy(0, stored, skips_shared);
             if progress == Progress::NothingLeft {
                 progress = self.spill_oldest(stored, self.hot_max / RECENT_PART);
             }
-            if progress == Progress::NothingLeft && is_far_above {
+            if progress == Progress::NothingLeft && excess > self.hot_max / TOLERATED_PART {
                 progress = self.spill_busy(1, stored, false);
             }
         }

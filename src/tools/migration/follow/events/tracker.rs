@@ -166,7 +166,7 @@ impl<'a> Connections<'a> {
 }
 
 impl Tracker<'_> {
-    /// Does one step, and returns the reason if a gap has made another pass necessary. With `hurries`, no key has to wait.
+    /// Does one step. Returns the gap that has made another pass necessary, if any. With `hurries`, no key waits.
     pub(crate) fn step(
         &mut self,
         source: &mut Source,
