@@ -42,7 +42,7 @@ client creates it during the restore. Users change only with --with-users or --o
 users that the backup lacks stay.
 The default --timeout is 60 seconds, and 5 to connect.
 
-With --rdb, the file gets the oldest RDB version that holds the data. Redis 7.2 and Valkey 8 load
+With --rdb, the file gets the oldest RDB version that holds the data. Redis 7.0 and Valkey load
 it, unless a hash has expiring fields: that needs Redis 7.4, or --valkey and Valkey 9. Temporary
 files of about the size of the backup are kept beside it, or in TMPDIR for standard output.";
 

@@ -66,12 +66,11 @@ fn servers_start_from_a_converted_backup() {
     let nodes = Nodes::start(1);
     fill_huge(nodes.ports[0]);
     cmd("FUNCTION").arg("LOAD").arg(LIBRARY).query::<()>(&mut connect(nodes.ports[0])).unwrap();
-    tell(&nodes, "DEL huge:stream;SELECT 1;SET one 1;SET gone 1;DEL gone;SELECT 2;SET two 2");
-    // Without streams and expiring fields, Redis 7.0 is enough.
+    tell(&nodes, "SELECT 1;SET one 1;SET gone 1;DEL gone;SELECT 2;SET two 2");
+    // Without expiring fields, Redis 7.0 is enough.
     if installed("redis-server") {
         assert_eq!(expect_loaded("redis-server", &nodes, &[], "HMGET huge:hash 7 8"), [7, 8]);
     }
-    fill_huge(nodes.ports[0]);
     fill(nodes.ports[0]);
     tell(&nodes, "HPEXPIREAT huge:hash 4102444800007 FIELDS 1 7");
     for (name, flags) in

@@ -221,6 +221,21 @@ fn valkey_8_is_closed_before_the_first_field_that_expires() {
 }
 
 #[test]
+fn the_version_of_a_snapshot_with_a_stream_goes_by_what_the_replica_tells() {
+    let mut three = Three::new();
+    assert!(three.ask(0, "XADD events 1-1 f v").contains("1-1"));
+    for (options, header) in [
+        ("capa psync2", "REDIS0010"),
+        ("capa rdb-channel-repl", "REDIS0011"),
+        ("version 8.1.4", "REDIS0011"),
+    ] {
+        let client = three.client(0, &format!("REPLCONF listening-port 7 {options}"), "+OK");
+        let received = send(&mut three, client, "SYNC");
+        assert!(line(&received).1.starts_with(header.as_bytes()), "{options}");
+    }
+}
+
+#[test]
 fn a_replica_is_given_as_much_as_one_turn_commits() {
     let mut three = Three::new();
     let replica = follow(&mut three, 0);

@@ -4,7 +4,10 @@
 //! - An append-only file is retired as soon as the node has committed a later change.
 
 use base::{record::Version, time::Now};
-use data::command::tuning::{APPEND_ONLY, Tuning, ignored_parameters};
+use data::{
+    command::tuning::{APPEND_ONLY, Tuning, ignored_parameters},
+    rdb::Receiver,
+};
 use node::{DumpPart, Dumped, Node};
 
 use super::redis_replica::load;
@@ -37,7 +40,7 @@ impl DumpFiles {
         let (_, save) = ignored_parameters().find(|(name, _)| *name == "save").expect("it exists");
         tuning.set(save, b"1 1").and_then(|()| tuning.set(&APPEND_ONLY, b"yes")).expect("valid");
         node.set_tuning(tuning);
-        node.enable_dumps(now, Dumped::default());
+        node.enable_dumps(now, Dumped::default(), Receiver::default());
         Self::default()
     }
 

@@ -19,6 +19,8 @@ use super::record::{Kind, KnownFile, Origin, Outline, Record};
 
 /// After this many bytes the free space is checked, and the file is synced, so that it does not delay the log.
 const SYNC_SIZE: usize = 8 * 1024 * 1024;
+/// Precedes the time in the name of an imported file that has become outdated.
+pub(super) const KEPT_MARK: &str = "imported-";
 /// The only command of the placeholder. Redis does not know it, and prints it before it exits.
 const PLACEHOLDER: &str =
     "The data is in quorate's log. Start quorate here and stop it once, and Redis can load it";
@@ -303,5 +305,5 @@ fn publish(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 fn kept_name(path: &Path) -> PathBuf {
-    path.with_added_extension(format!("imported-{}", now_ms()))
+    path.with_added_extension(format!("{KEPT_MARK}{}", now_ms()))
 }

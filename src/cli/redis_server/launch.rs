@@ -18,6 +18,7 @@ use super::{
     input::Input,
     neighbours,
     process::{PidFile, READY},
+    receiver,
     record::Kind,
     storage::{Storage, has_data},
     translation::Translation,
@@ -101,6 +102,7 @@ impl Launch {
         import::into_directory(files, &source.path, &self.capacity, data)?;
         self.imported = Some(source.kind);
         record.contents.keeps_users_with = None;
+        receiver::record(files, &source.path, &mut record.contents);
         record.store().map_err(|error| Failure::disk("write to", data.display(), &error))
     }
 
@@ -111,9 +113,11 @@ impl Launch {
                 import::into_node(&files, &source, &self.capacity, &files.dir, reactor)?;
             }
             let dumped = Dumped { snapshot: reactor.version(), append_only: None };
+            let receiver = receiver::choose(&files, None);
             let files = DumpFiles::new(files, None, &process::id().to_string());
-            return Ok(reactor.enable_dumps(Box::new(files), dumped)?);
+            return Ok(reactor.enable_dumps(Box::new(files), dumped, receiver)?);
         };
+        let receiver = receiver::choose(&files, Some(&mut record.contents));
         let known = &mut record.contents.files;
         let imported = known.iter_mut().filter(|file| Some(file.kind) == self.imported);
         imported.for_each(|file| file.version = reactor.version().to_bits());
@@ -149,7 +153,7 @@ impl Launch {
         if is_append_only {
             files.write_placeholder();
         }
-        Ok(reactor.enable_dumps(Box::new(files), dumped)?)
+        Ok(reactor.enable_dumps(Box::new(files), dumped, receiver)?)
     }
 }
 

@@ -22,6 +22,7 @@ mod launch;
 mod modules;
 mod neighbours;
 mod process;
+mod receiver;
 mod record;
 mod rewrite;
 mod storage;
@@ -42,7 +43,7 @@ use input::Input;
 use launch::Launch;
 use translation::{Translation, flag_of, translate};
 
-const NAMES: [&str; 2] = ["redis-server", "valkey-server"];
+const NAMES: [&str; 2] = ["redis-server", receiver::VALKEY_NAME];
 const SENTINEL_NAMES: [&str; 2] = ["redis-sentinel", "valkey-sentinel"];
 const NO_SENTINEL: &str = "\
 there is no separate Sentinel, because the nodes elect their leader themselves. Remove this process or container.

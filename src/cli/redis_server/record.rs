@@ -80,6 +80,9 @@ pub(super) struct Contents {
     /// In a directory of a release that stored its users: a hash of the declared ones. The stored users stay for as
     /// long as these are unchanged.
     pub(super) keeps_users_with: Option<u64>,
+    /// The server whose files were imported, such as `Redis 7.0.15`. The records of earlier releases have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) receiver: Option<String>,
 }
 
 #[derive(Debug)]
@@ -266,6 +269,17 @@ mod tests {
         let stored = fs::read_to_string(record.path().expect("stored")).expect("a file");
         let fields = text.strip_suffix('}').expect("an object");
         assert_eq!(stored, format!(r#"{fields},"checksum":"0180a20b2f05b0cb"}}"#));
+    }
+
+    #[test]
+    fn the_format_with_a_receiver_is_read() {
+        let text = concat!(
+            r#"{"directory":"data","snapshot":"dump.rdb","files":[],"has_single_append_file":false,"#,
+            r#""keeps_users_with":null,"receiver":"Redis 7.0.15","checksum":"882f79008f0db2e6"}"#
+        );
+        let contents = Contents::decode(text).expect("it is intact");
+        assert_eq!(contents.receiver.as_deref(), Some("Redis 7.0.15"));
+        assert_eq!(contents.encode().expect("it is JSON"), text);
     }
 
     #[test]

@@ -1,10 +1,11 @@
-//! Writes a value in the simplest encoding that Redis has for its type, without compression.
+//! Writes a value in the simplest encoding that a receiver has for its type, or as ziplists, which compress better.
 //!
 //! Each part of a value has its own function, so that a value can also be written from the tables, part by part.
 
 use super::{
     output::{Output, Size, number, string},
-    packed::Listpack,
+    packed::{Listpack, ziplist},
+    receiver::{Dialect, Receiver},
     streams::SAME_FIELDS,
     value::{Group, Id, Stream, Value},
 };
@@ -12,14 +13,9 @@ use super::{
 /// A listpack node of a stream ends at this many entries or bytes, which are Redis' defaults.
 const NODE_ENTRIES: usize = 100;
 const NODE_SIZE: usize = 4096;
-
-/// The family of servers that is going to read a value. They differ only in how they store the expiry times of fields.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Dialect {
-    #[default]
-    Redis,
-    Valkey,
-}
+/// The same for a ziplist of a list.
+const LIST_NODE_ELEMENTS: usize = 512;
+const LIST_NODE_SIZE: usize = 8192;
 
 /// How a value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -29,9 +25,14 @@ pub enum Encoding {
     Hash,
     List,
     Module,
+    /// One ziplist. Unlike a listpack, that is read by every release.
+    PackedHash,
+    /// A number of ziplists.
+    PackedList,
+    PackedSortedSet,
     Set,
     SortedSet,
-    Stream,
+    Stream(Receiver),
     String,
 }
 
@@ -41,33 +42,47 @@ impl Encoding {
         earliest_ms.map_or(Self::Hash, |earliest_ms| Self::ExpiringHash(dialect, earliest_ms))
     }
 
-    pub const fn code(self) -> u8 {
+    pub fn code(self) -> u8 {
         match self {
             Self::ExpiringHash(Dialect::Redis, _) => 24,
             Self::ExpiringHash(Dialect::Valkey, _) => 22,
             Self::Hash => 4,
             Self::List => 1,
             Self::Module => 7,
+            Self::PackedHash => 13,
+            Self::PackedList => 14,
+            Self::PackedSortedSet => 12,
             Self::Set => 2,
             Self::SortedSet => 5,
-            Self::Stream => 21,
+            Self::Stream(receiver) if receiver.is_before_redis_7() => 15,
+            Self::Stream(receiver) if receiver.has_active_times() => 21,
+            Self::Stream(_) => 19,
             Self::String => 0,
         }
     }
 
     /// Returns the oldest RDB version that is written for a value in this encoding.
-    pub const fn version(self) -> u16 {
+    pub fn version(self) -> u16 {
         match self {
             Self::ExpiringHash(Dialect::Redis, _) => 12,
             Self::ExpiringHash(Dialect::Valkey, _) => 80,
-            Self::Stream => 11,
-            Self::Hash | Self::List | Self::Module | Self::Set | Self::SortedSet | Self::String => {
-                9
-            }
+            Self::Stream(receiver) if receiver.is_before_redis_7() => 9,
+            Self::Stream(receiver) if receiver.has_active_times() => 11,
+            Self::Stream(_) => 10,
+            Self::Hash
+            | Self::List
+            | Self::Module
+            | Self::PackedHash
+            | Self::PackedList
+            | Self::PackedSortedSet
+            | Self::Set
+            | Self::SortedSet
+            | Self::String => 9,
         }
     }
 
-    /// Writes what precedes the elements of a collection. For a stream, `count` is the number of its nodes.
+    /// Writes what precedes the elements of a collection. For a stream or a packed list, `count` is the number of
+    /// its nodes.
     pub fn begin(self, count: usize, out: &mut impl Output) {
         if let Self::ExpiringHash(Dialect::Redis, earliest_ms) = self {
             out.put(&earliest_ms.to_le_bytes());
@@ -89,14 +104,14 @@ impl Encoding {
 }
 
 /// Appends the type code and the value. Returns the oldest RDB version that supports both.
-pub(super) fn value(value: &Value, out: &mut Vec<u8>) -> u16 {
+pub(super) fn value(value: &Value, receiver: Receiver, out: &mut Vec<u8>) -> u16 {
     let encoding = match value {
-        Value::Hash(_, expiries) => Encoding::of_hash(Dialect::Redis, expiries.earliest()),
+        Value::Hash(_, expiries) => Encoding::of_hash(receiver.dialect(), expiries.earliest()),
         Value::List(_) => Encoding::List,
         Value::Module(_) => Encoding::Module,
         Value::Set(_) => Encoding::Set,
         Value::SortedSet(..) => Encoding::SortedSet,
-        Value::Stream(_) => Encoding::Stream,
+        Value::Stream(_) => Encoding::Stream(receiver),
         Value::String(_) => Encoding::String,
     };
     out.push(encoding.code());
@@ -115,7 +130,7 @@ pub(super) fn value(value: &Value, out: &mut Vec<u8>) -> u16 {
             members.iter().zip(scores).for_each(|(member, score)| scored(member, *score, out));
         }
         Value::Module(value) => value.write(out),
-        Value::Stream(all) => stream(all, out),
+        Value::Stream(all) => stream(all, receiver, out),
         Value::String(value) => string(value, out),
     }
     encoding.version()
@@ -127,46 +142,85 @@ pub fn scored(member: &[u8], score: f64, out: &mut impl Output) {
     out.put(&score.to_le_bytes());
 }
 
-fn stream(stream: &Stream, out: &mut Vec<u8>) {
+/// Writes a node of a packed list, or the alternating fields and values of a packed hash.
+pub fn packed(items: &[&[u8]], out: &mut impl Output) {
+    ziplist(items, out);
+}
+
+/// Writes all members of a packed sorted set.
+pub fn packed_sorted_set(mut members: Vec<(&[u8], f64)>, out: &mut impl Output) {
+    // The addition makes -0 equal to 0.
+    members.sort_by(|a, b| (a.1 + 0.0).total_cmp(&(b.1 + 0.0)).then_with(|| a.0.cmp(b.0)));
+    // ZSCAN shows this text, so it has an exponent only where that of Redis has one.
+    let text = |(_, score): &(&[u8], f64)| {
+        let is_plain = *score == 0.0 || (1e-5..1e17).contains(&score.abs());
+        if is_plain { score.to_string() } else { format!("{score:e}") }
+    };
+    let scores = Vec::from_iter(members.iter().map(text));
+    let pairs = members.iter().zip(&scores).flat_map(|(it, score)| [it.0, score.as_bytes()]);
+    ziplist(&Vec::from_iter(pairs), out);
+}
+
+/// Returns how many elements go into the next node of a packed list, given the sizes of the remaining elements.
+pub fn list_node_len(sizes: impl Iterator<Item = usize>) -> usize {
+    len_within(sizes.take(LIST_NODE_ELEMENTS), LIST_NODE_SIZE)
+}
+
+fn stream(stream: &Stream, receiver: Receiver, out: &mut Vec<u8>) {
     let Stream { entries, fields, last, deleted_max, added, groups } = stream;
     let (mut nodes, mut rest) = (Vec::new(), &entries[..]);
     while !rest.is_empty() {
         let sizes = rest.iter().map(|(_, some)| fields.range(some.clone()).map(<[u8]>::len).sum());
         nodes.extend(rest.split_off(..node_len(sizes)));
     }
-    Encoding::Stream.begin(nodes.len(), out);
+    Encoding::Stream(receiver).begin(nodes.len(), out);
     for entries in nodes {
-        node(entries.iter().map(|(id, some)| (*id, fields.pairs(some.clone()))), out);
+        node(entries.iter().map(|(id, some)| (*id, fields.pairs(some.clone()))), receiver, out);
     }
     let first = entries.first().map_or((0, 0), |(id, _)| *id);
-    summary((entries.len() as u64, *added), [*last, first, *deleted_max], out);
+    summary((entries.len() as u64, *added), [*last, first, *deleted_max], receiver, out);
     number(groups.len() as u64, out);
-    groups.iter().for_each(|one| whole_group(one, out));
+    groups.iter().for_each(|one| whole_group(one, receiver, out));
 }
 
 /// Returns how many entries go into the next node of a stream, given the sizes of the remaining entries.
 pub fn node_len(sizes: impl Iterator<Item = usize>) -> usize {
+    len_within(sizes.take(NODE_ENTRIES), NODE_SIZE)
+}
+
+/// Returns the number of items that begin within the first `size_max` bytes.
+fn len_within(sizes: impl Iterator<Item = usize>, size_max: usize) -> usize {
     let mut total = 0;
     let has_room = |size: &usize| {
         total += size;
-        total - size < NODE_SIZE
+        total - size < size_max
     };
-    sizes.take(NODE_ENTRIES).take_while(has_room).count()
+    sizes.take_while(has_room).count()
 }
 
 /// Writes a node of a stream. Each entry is an ID, and pairs of name and value.
 pub fn node<'a, F: Iterator<Item = (&'a [u8], &'a [u8])> + Clone>(
     entries: impl ExactSizeIterator<Item = (Id, F)> + Clone,
+    receiver: Receiver,
     out: &mut impl Output,
 ) {
     let Some((base, _)) = entries.clone().next() else { return };
     string(&raw_id(base), out);
     let mut size = Size(0);
-    let mut measured = Listpack::new(&mut size);
+    let mut measured = Listpack::new(receiver.pads_listpacks(), &mut size);
     node_items(entries.clone(), &mut measured);
-    let mut pack = Listpack::begin(&measured, out);
-    node_items(entries, &mut pack);
-    pack.finish();
+    if out.wants_joined(measured.size()) {
+        let mut joined = Vec::with_capacity(measured.size());
+        let mut pack = Listpack::begin(&measured, &mut joined);
+        node_items(entries, &mut pack);
+        pack.finish();
+        string(&joined, out);
+    } else {
+        number(measured.size() as u64, out);
+        let mut pack = Listpack::begin(&measured, out);
+        node_items(entries, &mut pack);
+        pack.finish();
+    }
 }
 
 fn node_items<'a, F: Iterator<Item = (&'a [u8], &'a [u8])> + Clone>(
@@ -198,14 +252,18 @@ fn node_items<'a, F: Iterator<Item = (&'a [u8], &'a [u8])> + Clone>(
 
 /// Writes what follows the nodes of a stream. `ids` are its last ID, its first one, and the highest deleted one. The
 /// number of groups comes next.
-pub fn summary((len, added): (u64, u64), ids: [Id; 3], out: &mut impl Output) {
+pub fn summary((len, added): (u64, u64), ids: [Id; 3], receiver: Receiver, out: &mut impl Output) {
     number(len, out);
+    if receiver.is_before_redis_7() {
+        return id(ids[0], out);
+    }
     ids.into_iter().for_each(|one| id(one, out));
     number(added, out);
 }
 
-fn whole_group(Group { name, last, read, consumers, pending: all }: &Group, out: &mut Vec<u8>) {
-    group(name, (*last, *read), all.len(), out);
+fn whole_group(whole: &Group, receiver: Receiver, out: &mut Vec<u8>) {
+    let Group { name, last, read, consumers, pending: all } = whole;
+    group(name, (*last, *read), all.len(), receiver, out);
     let mut owned = vec![Vec::new(); consumers.len()];
     for one in all {
         pending(one.id, (one.delivered_ms, one.deliveries), out);
@@ -213,7 +271,7 @@ fn whole_group(Group { name, last, read, consumers, pending: all }: &Group, out:
     }
     number(consumers.len() as u64, out);
     for (one, ids) in consumers.iter().zip(owned) {
-        consumer(&one.name, (one.seen_ms, one.active_ms), ids.len(), out);
+        consumer(&one.name, (one.seen_ms, one.active_ms), ids.len(), receiver, out);
         out.put(ids.as_flattened());
     }
 }
@@ -223,11 +281,14 @@ pub fn group(
     name: &[u8],
     (last, read): (Id, Option<u64>),
     pending_count: usize,
+    receiver: Receiver,
     out: &mut impl Output,
 ) {
     string(name, out);
     id(last, out);
-    number(read.unwrap_or(u64::MAX), out);
+    if !receiver.is_before_redis_7() {
+        number(read.unwrap_or(u64::MAX), out);
+    }
     number(pending_count as u64, out);
 }
 
@@ -242,11 +303,14 @@ pub fn consumer(
     name: &[u8],
     (seen_ms, active_ms): (u64, Option<u64>),
     pending_count: usize,
+    receiver: Receiver,
     out: &mut impl Output,
 ) {
     string(name, out);
     out.put(&seen_ms.to_le_bytes());
-    out.put(&active_ms.unwrap_or(u64::MAX).to_le_bytes());
+    if receiver.has_active_times() {
+        out.put(&active_ms.unwrap_or(u64::MAX).to_le_bytes());
+    }
     number(pending_count as u64, out);
 }
 

@@ -12,6 +12,8 @@ use super::{
 
 /// The oldest RDB version that holds function libraries.
 pub const LIBRARIES_SINCE: u16 = libraries::VERSION;
+/// The auxiliary field that names the server for which a file was written. Only quorate reads it.
+pub const RECEIVER: &str = "quorate-receiver";
 
 pub fn header(version: u16, out: &mut Vec<u8>) {
     let text = match version {

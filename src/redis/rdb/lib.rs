@@ -15,7 +15,9 @@
 //! | `layout` | skipping data that is not supported here |
 //! | `opcodes` | the codes of what is not a key |
 //! | `newest` | the newest releases whose formats are known |
+//! | `receiver` | the server that reads what is written |
 //! | `output`, `encode` | writing numbers and strings, and a value |
+//! | `lzf` | compressing a string |
 //! | `file` | writing what a file has around its values |
 //! | `libraries` | the payload of FUNCTION DUMP |
 //! | `payload` | a value with a version and a checksum |
@@ -28,12 +30,14 @@ mod indexes;
 mod input;
 mod layout;
 mod libraries;
+pub mod lzf;
 mod module;
 mod newest;
 mod opcodes;
 pub mod output;
 mod packed;
 mod payload;
+mod receiver;
 mod redis_search;
 mod streams;
 mod value;
@@ -44,7 +48,8 @@ pub use indexes::SearchIndexes;
 pub use libraries::{LIBRARIES_TOO_LARGE, dump_libraries, load_libraries};
 pub use module::{ModuleField, ModuleValue};
 pub use newest::Newest;
-pub use payload::{BadPayload, dump, load, seal};
+pub use payload::{BadPayload, dump, dump_for, load, seal};
+pub use receiver::{Dialect, Feature, Receiver};
 pub use value::{Consumer, Expiries, Group, Id, Pending, Stream, Strings, Value};
 
 use std::io::{self, BufRead, Read as _};
@@ -101,6 +106,8 @@ pub struct Reader<R> {
     pub is_importing_slots: bool,
     /// The database that the replication stream has selected where it continues after this snapshot.
     pub stream_db: u64,
+    /// The server that has written the file, or for which quorate has.
+    server: Option<Receiver>,
     /// A value that takes more bytes in memory is skipped as [`Unfit::TooLarge`].
     value_size_max: u64,
     /// Whether other bytes follow the file, which must be left unread.
@@ -128,9 +135,19 @@ impl<R: BufRead> Reader<R> {
             is_aof_base: false,
             is_importing_slots: false,
             stream_db: 0,
+            server: None,
             value_size_max: u64::MAX,
             is_transfer: false,
         })
+    }
+
+    /// Returns the server that has written a file, or for which quorate has. Reads only the first auxiliary fields.
+    pub fn server_of(bytes: R) -> Option<Receiver> {
+        let mut reader = Self::new(bytes).ok()?;
+        while reader.input.byte().ok()? == PROPERTY {
+            reader.property().ok()?;
+        }
+        reader.server
     }
 
     /// Returns the number of bytes read so far.
@@ -229,6 +246,12 @@ impl<R: BufRead> Reader<R> {
                 let operation = value.split(|byte| *byte == b':').nth(3);
                 self.is_importing_slots |= matches!(operation, Some(b"import"));
             }
+            // A server that writes both versions is Valkey.
+            b"redis-ver" if self.server.is_none() => {
+                self.server = Receiver::with_version(Dialect::Redis, &value);
+            }
+            b"valkey-ver" => self.server = Receiver::with_version(Dialect::Valkey, &value),
+            name if name == file::RECEIVER.as_bytes() => self.server = Receiver::parse(&value),
             b"repl-stream-db" => self.stream_db = integer(&value).map_or(0, |db| db.max(0) as u64),
             _ => {}
         }

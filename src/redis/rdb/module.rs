@@ -54,33 +54,33 @@ impl ModuleValue {
     }
 
     /// Writes what follows the type code, or in a file the key's name.
-    pub fn write(&self, out: &mut Vec<u8>) {
+    pub fn write(&self, out: &mut impl Output) {
         number(name_bits(self.kind) << VERSION_BITS | u64::from(self.version), out);
         for field in &self.fields {
             match field {
                 ModuleField::Double(value) => {
-                    out.push(DOUBLE);
+                    out.put(&[DOUBLE]);
                     out.put(&value.to_le_bytes());
                 }
                 ModuleField::Float(value) => {
-                    out.push(FLOAT);
+                    out.put(&[FLOAT]);
                     out.put(&value.to_le_bytes());
                 }
                 ModuleField::Signed(value) => {
-                    out.push(SIGNED);
+                    out.put(&[SIGNED]);
                     number(*value as u64, out);
                 }
                 ModuleField::String(bytes) => {
-                    out.push(STRING);
+                    out.put(&[STRING]);
                     string(bytes, out);
                 }
                 ModuleField::Unsigned(value) => {
-                    out.push(UNSIGNED);
+                    out.put(&[UNSIGNED]);
                     number(*value, out);
                 }
             }
         }
-        out.push(END);
+        out.put(&[END]);
     }
 }
 

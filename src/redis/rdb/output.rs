@@ -1,8 +1,21 @@
 //! Writes the numbers and strings of the RDB format.
 
+use base::proto::integer;
+
 /// Where encoded bytes go.
-pub trait Output {
+pub trait Output: Sized {
     fn put(&mut self, bytes: &[u8]);
+
+    /// Writes a string with its size. An output may compress it.
+    #[inline]
+    fn put_string(&mut self, string: &[u8]) {
+        plain_string(string, self);
+    }
+
+    /// Whether the parts of a string of this size should be joined for [`Output::put_string`].
+    fn wants_joined(&self, _size: usize) -> bool {
+        false
+    }
 }
 
 /// An output that only counts its bytes.
@@ -22,9 +35,34 @@ impl Output for Size {
     }
 }
 
+#[inline]
 pub fn string(string: &[u8], out: &mut impl Output) {
+    out.put_string(string);
+}
+
+pub fn plain_string(string: &[u8], out: &mut impl Output) {
     number(string.len() as u64, out);
     out.put(string);
+}
+
+/// Writes a string as an integer, if it is the decimal form of one that has 32 bits.
+pub fn short_string(string: &[u8], out: &mut impl Output) {
+    let Some(number) = integer(string).and_then(|number| i32::try_from(number).ok()) else {
+        return plain_string(string, out);
+    };
+    let [a, b, c, d] = number.to_le_bytes();
+    match number {
+        -0x80..0x80 => out.put(&[0xc0, a]),
+        -0x8000..0x8000 => out.put(&[0xc1, a, b]),
+        _ => out.put(&[0xc2, a, b, c, d]),
+    }
+}
+
+/// Writes what precedes the `compressed` bytes of a string of `size` bytes.
+pub fn begin_compressed(compressed: usize, size: usize, out: &mut impl Output) {
+    out.put(&[0xc3]);
+    number(compressed as u64, out);
+    number(size as u64, out);
 }
 
 pub fn number(number: u64, out: &mut impl Output) {

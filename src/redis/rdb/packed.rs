@@ -9,13 +9,15 @@
 //! Integers are little-endian, except for the sizes in tags. Items are borrowed, and nothing is allocated. A result of
 //! `None` means that the bytes are malformed.
 
-use super::output::{Output, Size, number};
+use super::output::{Output, Size, number, string};
 
-use base::record::fields::Fields;
+use base::{proto::integer, record::fields::Fields};
 
 const END: u8 = 255;
 /// In a ziplist or a zipmap, the marker for a size that follows in four bytes.
 const LONG_SIZE: u8 = 254;
+const LISTPACK_HEAD_SIZE: usize = 6;
+const ZIPLIST_HEAD_SIZE: usize = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Packing {
@@ -99,7 +101,7 @@ impl<'a> Items<'a> {
     pub(super) fn integer(&mut self) -> Option<i64> {
         match self.item()? {
             Item::Integer(number) => Some(number),
-            Item::String(digits) => base::proto::integer(digits),
+            Item::String(digits) => integer(digits),
         }
     }
 
@@ -186,24 +188,81 @@ impl<'a> Items<'a> {
     }
 }
 
+/// Writes a ziplist as an RDB string. It may have at most 65,534 items.
+pub(super) fn ziplist(items: &[&[u8]], out: &mut impl Output) {
+    let mut measured = Size(ZIPLIST_HEAD_SIZE);
+    let last_size = ziplist_items(items, &mut measured);
+    let (size, last_at) = (measured.0 + 1, measured.0 - last_size);
+    let mut head = [0; ZIPLIST_HEAD_SIZE];
+    head[..4].copy_from_slice(&(size as u32).to_le_bytes());
+    head[4..8].copy_from_slice(&(last_at as u32).to_le_bytes());
+    head[8..].copy_from_slice(&(items.len() as u16).to_le_bytes());
+    if out.wants_joined(size) {
+        let mut joined = Vec::with_capacity(size);
+        joined.put(&head);
+        ziplist_items(items, &mut joined);
+        joined.push(END);
+        string(&joined, out);
+    } else {
+        number(size as u64, out);
+        out.put(&head);
+        ziplist_items(items, out);
+        out.put(&[END]);
+    }
+}
+
+/// Returns the size of the last item.
+fn ziplist_items(items: &[&[u8]], out: &mut impl Output) -> usize {
+    let mut size = 0;
+    for item in items {
+        let [a, b, c, d] = (size as u32).to_le_bytes();
+        let before: &[u8] =
+            if size < usize::from(LONG_SIZE) { &[a] } else { &[LONG_SIZE, a, b, c, d] };
+        let value = integer(item);
+        let digits = value.unwrap_or(0).to_le_bytes();
+        let [a, b, c, d] = (item.len() as u32).to_be_bytes();
+        let (tag, content): (&[u8], &[u8]) = match (value, item.len()) {
+            (Some(small @ 0..=12), _) => (&[0xf1 + small as u8], &[]),
+            (Some(-0x80..0x80), _) => (&[0xfe], &digits[..1]),
+            (Some(-0x8000..0x8000), _) => (&[0xc0], &digits[..2]),
+            (Some(-0x80_0000..0x80_0000), _) => (&[0xf0], &digits[..3]),
+            (Some(-0x8000_0000..0x8000_0000), _) => (&[0xd0], &digits[..4]),
+            (Some(_), _) => (&[0xe0], &digits),
+            (None, 0..0x40) => (&[d], item),
+            (None, 0x40..0x4000) => (&[0x40 + c, d], item),
+            (None, _) => (&[0x80, a, b, c, d], item),
+        };
+        [before, tag, content].into_iter().for_each(|bytes| out.put(bytes));
+        size = before.len() + tag.len() + content.len();
+    }
+    size
+}
+
 /// Writes the items of a listpack.
 pub(super) struct Listpack<'o, O> {
     out: &'o mut O,
     count: usize,
+    /// See `Receiver::pads_listpacks`.
+    is_padded: bool,
+}
+
+impl Listpack<'_, Size> {
+    /// Returns the size of a listpack with the items so far.
+    pub(super) const fn size(&self) -> usize {
+        LISTPACK_HEAD_SIZE + self.out.0 + 1
+    }
 }
 
 impl<'o, O: Output> Listpack<'o, O> {
-    pub(super) const fn new(out: &'o mut O) -> Self {
-        Self { out, count: 0 }
+    pub(super) const fn new(is_padded: bool, out: &'o mut O) -> Self {
+        Self { out, count: 0, is_padded }
     }
 
-    /// Begins a listpack as an RDB string. `measured` has been given the items that are going to follow.
+    /// Begins a listpack. `measured` has been given the items that are going to follow.
     pub(super) fn begin(measured: &Listpack<'_, Size>, out: &'o mut O) -> Self {
-        let size = measured.out.0 + 7;
-        number(size as u64, out);
-        out.put(&(size as u32).to_le_bytes());
+        out.put(&(measured.size() as u32).to_le_bytes());
         out.put(&u16::try_from(measured.count).unwrap_or(u16::MAX).to_le_bytes());
-        Self::new(out)
+        Self::new(measured.is_padded, out)
     }
 
     pub(super) fn integer(&mut self, number: i64) {
@@ -231,8 +290,7 @@ impl<'o, O: Output> Listpack<'o, O> {
         self.out.put(tag);
         self.out.put(content);
         let size = tag.len() + content.len();
-        // Older servers use one more byte for the sizes 16,383 and 2,097,151, and no server accepts both forms.
-        let more = (size | 1).ilog2() / 7;
+        let more = ((size + usize::from(self.is_padded && size > 0x7f)) | 1).ilog2() / 7;
         self.out.put(&[(size >> (7 * more)) as u8]);
         (0..more).rev().for_each(|at| self.out.put(&[(size >> (7 * at)) as u8 | 0x80]));
         self.count += 1;

@@ -10,6 +10,7 @@ use super::{
     encode,
     input::{CRC, Input},
     layout::{KEY_METADATA, METADATA_CLASSES, skip},
+    receiver::Receiver,
     value::Value,
 };
 
@@ -24,12 +25,18 @@ pub enum BadPayload {
     UnknownType(u8),
 }
 
-/// Serializes a value as a DUMP payload. A hash with expiring fields needs Redis 7.4 to be restored, a stream Redis
-/// 7.2, and any other value Redis 5.
+/// Serializes a value as DUMP does, with all that it holds.
 #[must_use]
 pub fn dump(value: &Value) -> Vec<u8> {
+    dump_for(Receiver::RECENT_REDIS, value)
+}
+
+/// Serializes a value for RESTORE at `receiver`. The fields of a hash keep their expiry times, even if the receiver
+/// refuses it for that.
+#[must_use]
+pub fn dump_for(receiver: Receiver, value: &Value) -> Vec<u8> {
     let mut payload = Vec::new();
-    let version = encode::value(value, &mut payload);
+    let version = encode::value(value, receiver, &mut payload);
     seal(payload, version)
 }
 

@@ -16,7 +16,8 @@ use base::{
 };
 use data::{
     command::tuning::Tuning,
-    export::{FileOptions, RdbWriter},
+    export::{FileOptions, Misfit, RdbWriter},
+    rdb::{Feature, Receiver},
     store::strong::Tables,
 };
 use log::{Batch, GroupCommit};
@@ -70,6 +71,11 @@ pub(crate) enum Readiness {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Dumps {
     dumped: Dumped,
+    /// The server that is to load the dumps.
+    pub(crate) receiver: Receiver,
+    compresses: bool,
+    /// The kinds of [`Misfit`] that the log has had a warning of.
+    reported: Vec<Option<Feature>>,
     /// The `save` rules: a dump is due after this time with this many changes.
     rules: Vec<(Millis, u64)>,
     is_append_only: bool,
@@ -146,9 +152,12 @@ impl DumpTargets {
 
 /// Requests.
 impl Dumps {
-    pub(crate) const fn new(now: Now, dumped: Dumped) -> Self {
+    pub(crate) const fn new(now: Now, dumped: Dumped, receiver: Receiver) -> Self {
         Self {
             dumped,
+            receiver,
+            compresses: true,
+            reported: Vec::new(),
             rules: Vec::new(),
             is_append_only: false,
             always_saves: false,
@@ -166,12 +175,13 @@ impl Dumps {
         }
     }
 
-    /// Takes the values of `save`, `appendonly` and the directives on signals.
+    /// Takes the values of `save`, `appendonly`, `rdbcompression` and the directives on signals.
     pub(crate) fn follow(&mut self, tuning: &Tuning) {
         let rule =
             |(seconds, changes): (u64, u64)| (Millis(1000 * seconds.min(u32::MAX.into())), changes);
         self.rules = tuning.save_rules().map(rule).collect();
         self.is_append_only = tuning.is_append_only();
+        self.compresses = tuning.compresses_dumps();
         let signals = ["shutdown-on-sigint", "shutdown-on-sigterm"];
         let options = signals.iter().filter_map(|name| tuning.directives.get(name));
         self.always_saves =
@@ -260,7 +270,9 @@ impl Dumps {
         if planted(Mutant::DumpLacksKeys) {
             parts.tables.old_values.snapshot(snapshot).narrow(0..1);
         }
-        let options = FileOptions { created_ms: now.wall_ms, ..FileOptions::default() };
+        let (receiver, compresses) = (self.receiver, self.compresses);
+        let options =
+            FileOptions { receiver, compresses, created_ms: now.wall_ms, ..FileOptions::default() };
         let writer = Some(RdbWriter::new(snapshot, options, parts.tables));
         let unsynced = (self.stop == Stop::NotBegun).then(|| {
             parts.log.force_sync();
@@ -299,6 +311,12 @@ impl Dumps {
             return Some(DumpPart::Bytes(bytes));
         } else if running.unsynced.is_some() {
             return None;
+        }
+        for Misfit { feature, text } in writer.misfits.drain(..) {
+            if !self.reported.contains(&feature) {
+                self.reported.push(feature);
+                tracing::warn!("{text}");
+            }
         }
         running.writer = None;
         if running.targets.append_only {

@@ -62,7 +62,7 @@ use base::{
     slot::SLOTS,
     time::{Instant, Millis, Now},
 };
-use data::{command::parameters::Settings, messages::Events as KeyspaceEvents};
+use data::{command::parameters::Settings, messages::Events as KeyspaceEvents, rdb::Receiver};
 use node::{
     Dumped, Measured, Node, NodeConfig, Origin, Proof,
     turn::{Transport as _, finish_turn},
@@ -281,10 +281,15 @@ impl Reactor {
     }
 
     /// See [`Node::enable_dumps`].
-    pub fn enable_dumps(&mut self, files: Box<dyn DumpFiles>, dumped: Dumped) -> io::Result<()> {
+    pub fn enable_dumps(
+        &mut self,
+        files: Box<dyn DumpFiles>,
+        dumped: Dumped,
+        receiver: Receiver,
+    ) -> io::Result<()> {
         let data = self.disk.as_ref().map(|disk| disk.directory.clone());
         self.dumps = Some(DumpThread::start(files, data, &self.stopper)?);
-        self.node.enable_dumps(self.clock.now(), dumped);
+        self.node.enable_dumps(self.clock.now(), dumped, receiver);
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use std::{
 use client::loader::Parts;
 use data::{
     export::{FileOptions, KeyCursor, Outline, RdbEncoder},
-    rdb::{Transfer, Value},
+    rdb::{Receiver, Transfer, Value},
     store::{
         sequence::Sequence,
         spill::Reader,
@@ -80,8 +80,8 @@ pub(crate) struct KeyFile<'k> {
 impl<'k> KeyFile<'k> {
     pub(crate) fn new(key: WholeKey<'k>) -> Self {
         let mut bytes = Vec::new();
-        let encoder =
-            Some(RdbEncoder::begin(&FileOptions::default(), &Outline::default(), &mut bytes));
+        let options = FileOptions { receiver: Receiver::RECENT_REDIS, ..FileOptions::default() };
+        let encoder = Some(RdbEncoder::begin(&options, &Outline::default(), &mut bytes));
         Self { key, encoder, cursor: KeyCursor::START, slice: io::Cursor::new(bytes) }
     }
 }

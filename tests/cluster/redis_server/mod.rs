@@ -5,6 +5,7 @@ mod files;
 #[cfg(target_os = "linux")]
 mod memory;
 mod process_list;
+mod way_back;
 
 use std::{
     fs, net::TcpListener, os::unix::process::CommandExt as _, path::PathBuf, process::Command,

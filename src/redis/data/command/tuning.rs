@@ -3,7 +3,7 @@
 //!
 //! Tools read and set them, and some give up if they can't. So a node accepts the values that Redis accepts, and
 //! returns them in CONFIG GET. A node that keeps Redis' files also follows `save` and `appendonly`, and shows the
-//! directives that it was started with.
+//! directives that it was started with. Dumps follow `rdbcompression`.
 
 use std::collections::BTreeMap;
 
@@ -141,6 +141,11 @@ impl Tuning {
     #[must_use]
     pub fn is_append_only(&self) -> bool {
         self.value(&APPEND_ONLY) == "yes"
+    }
+
+    #[must_use]
+    pub fn compresses_dumps(&self) -> bool {
+        self.values.get("rdbcompression").is_none_or(|value| &**value == "yes")
     }
 
     /// Iterates over the seconds and the number of changes of each rule of `save`.

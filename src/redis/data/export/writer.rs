@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{
-    encoder::{FileOptions, Outline, RdbEncoder},
+    encoder::{FileOptions, Misfit, Outline, RdbEncoder},
     key::KeyCursor,
 };
 use crate::store::strong::{Library, SharedKey, SnapshotId, Tables};
@@ -23,6 +23,8 @@ pub struct RdbWriter {
     snapshot: Option<SnapshotId>,
     /// The large key that is being written.
     large: Option<(SharedKey, KeyCursor)>,
+    /// Why the receiver can't load the file. Empty until that is complete.
+    pub misfits: Vec<Misfit>,
 }
 
 impl RdbWriter {
@@ -41,7 +43,7 @@ impl RdbWriter {
             (snapshot, outline.counts) = (Some(id), tables.old_values.snapshot(id).counts);
         }
         let encoder = Some(RdbEncoder::begin(&options, &outline, &mut header));
-        Self { encoder, header, libraries, snapshot, large: None }
+        Self { encoder, header, libraries, snapshot, large: None, misfits: Vec::new() }
     }
 
     /// Returns the search indexes that are not written yet.
@@ -83,7 +85,8 @@ impl RdbWriter {
                 }
                 cost.unwrap_or(0)
             } else {
-                return self.encoder.take().into_iter().for_each(|encoder| encoder.end(out));
+                self.misfits = self.encoder.take().map(|it| it.end(out)).unwrap_or_default();
+                return;
             };
             budget = budget.saturating_sub(cost);
             self.advance_large(tables);

@@ -557,6 +557,8 @@ impl Node {
         });
         let mut source = Source {
             weaker_keys,
+            receiver_of_dumps: self.dumps.as_ref().map(|it| it.receiver).unwrap_or_default(),
+            tuning: &self.setup.tuning,
             may_serve: self.peers.service == Service::Full,
             strong: &mut self.strong,
             tables: &mut self.tables,

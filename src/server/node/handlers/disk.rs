@@ -14,7 +14,10 @@ use base::{
     time::{Instant, Now},
 };
 use cluster::Startup;
-use data::store::strong::{Feature, Standing};
+use data::{
+    rdb::Receiver,
+    store::strong::{Feature, Standing},
+};
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss, Seq};
 use raft::DataLoss;
 use strong::{Engine, Mark, Replicator};
@@ -391,10 +394,10 @@ impl Node {
 
 /// Dumps, for a driver that keeps Redis' files.
 impl Node {
-    /// Makes SAVE, BGSAVE, the `save` rules and a shutdown write dumps. The driver must then call
+    /// Makes SAVE, BGSAVE, the `save` rules and a shutdown write dumps for `receiver`. The driver must then call
     /// [`Node::poll_dump`] after each turn.
-    pub fn enable_dumps(&mut self, now: Now, dumped: Dumped) {
-        let dumps = self.dumps.insert(Box::new(Dumps::new(now, dumped)));
+    pub fn enable_dumps(&mut self, now: Now, dumped: Dumped, receiver: Receiver) {
+        let dumps = self.dumps.insert(Box::new(Dumps::new(now, dumped, receiver)));
         dumps.follow(&self.setup.tuning);
     }
 

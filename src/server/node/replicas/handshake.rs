@@ -6,13 +6,11 @@ use data::{
         CommandError::{self, Fixed, Word},
         args::NOT_AN_INTEGER,
     },
-    export::Dialect,
+    rdb::{Dialect, Feature, Receiver},
 };
 
 /// An announced address must be shorter than this many bytes, as in Redis.
 const HOST_SIZE_MAX: usize = 256;
-/// The first major version of Valkey in which the fields of a hash can expire.
-const VALKEY_FIELD_EXPIRY_SINCE: i64 = 9;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Handshake {
@@ -30,9 +28,8 @@ pub(crate) struct Handshake {
     /// `rdb-filter-only`: the snapshot has no keys. Unless the filter is `functions`, it has no libraries either.
     pub(crate) is_filtered: bool,
     pub(super) omits_libraries: bool,
-    pub(super) dialect: Dialect,
-    /// Whether the replica is known not to have HPEXPIREAT.
-    pub(super) lacks_field_expiry: bool,
+    /// What the replica has told of its release.
+    told: Option<Receiver>,
 }
 
 impl Handshake {
@@ -40,6 +37,17 @@ impl Handshake {
     /// SYNC without `rdb-only`. A replica that uses SYNC differs in that it names its port.
     pub(crate) const fn wants_dump(&self, is_sync: bool) -> bool {
         !self.is_filtered && (self.is_snapshot_only || (is_sync && self.port == 0))
+    }
+
+    /// Returns the server that the snapshot is written for. `of_dumps` is that for a client which is no server.
+    pub(super) fn receiver(&self, of_dumps: Receiver) -> Receiver {
+        // Redis 7.0 to 7.4 and Valkey 7.2 send the same options, and all load what Redis 7.0 does.
+        self.told.unwrap_or(if self.port == 0 { of_dumps } else { Receiver::REDIS_7_0 })
+    }
+
+    /// Whether the replica is known not to have HPEXPIREAT.
+    pub(super) fn lacks_field_expiry(&self) -> bool {
+        self.told.is_some_and(|receiver| !receiver.has(Feature::FieldExpiry))
     }
 
     /// Applies the options of a REPLCONF request, and replies. ACK and GETACK get no reply, as in Redis.
@@ -59,6 +67,10 @@ impl Handshake {
                     self.takes_mark |= value.eq_ignore_ascii_case(b"eof");
                     self.takes_id |= value.eq_ignore_ascii_case(b"psync2");
                     self.is_standby |= value.eq_ignore_ascii_case(b"quorate-log");
+                    // Redis offers the second connection since release 8.0.
+                    if self.is_standby || value.eq_ignore_ascii_case(b"rdb-channel-repl") {
+                        self.told.get_or_insert(Receiver::RECENT_REDIS);
+                    }
                 }
                 b"ip-address" if value.len() >= HOST_SIZE_MAX => {
                     reply.error(format_args!(
@@ -83,10 +95,8 @@ impl Handshake {
                 b"rdb-only" => self.is_snapshot_only = switch(value)?,
                 // Only Valkey sends its version.
                 b"version" => {
-                    let major = value.split(|byte| *byte == b'.').next().and_then(integer);
-                    self.lacks_field_expiry =
-                        major.is_some_and(|major| major < VALKEY_FIELD_EXPIRY_SINCE);
-                    self.dialect = Dialect::Valkey;
+                    let exact = Receiver::with_version(Dialect::Valkey, value);
+                    self.told = Some(exact.unwrap_or(Receiver::ANY_VALKEY));
                 }
                 _ => return Err(Word("ERR Unrecognized REPLCONF option: ", option, "")),
             }

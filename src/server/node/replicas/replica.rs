@@ -114,8 +114,8 @@ impl Replica {
 
     /// Whether the replica knows all commands of the stream from `offset` on. If it did not, it would discard whole
     /// transactions and stay connected.
-    pub(super) const fn can_apply(&self, backlog: &Backlog, offset: u64) -> bool {
-        !self.handshake.lacks_field_expiry || backlog.field_expiry_end <= offset
+    pub(super) fn can_apply(&self, backlog: &Backlog, offset: u64) -> bool {
+        !self.handshake.lacks_field_expiry() || backlog.field_expiry_end <= offset
     }
 
     /// Lets the replica continue where it has stopped, or else queues it for a snapshot.
@@ -153,6 +153,9 @@ impl Replica {
         mut backlog: Option<&mut Backlog>,
         source: &mut Source<'_>,
     ) {
+        let receiver = self.handshake.receiver(source.receiver_of_dumps);
+        // A replica needs its snapshot soon, and does not keep it.
+        let compresses = self.question.is_some() && source.tuning.compresses_dumps();
         let Source { strong, tables, table, rng, .. } = source;
         let snapshot = strong.replicator.log.begin_committed_snapshot(tables);
         tracing::info!(link = self.link.0, "a replica gets a snapshot");
@@ -167,9 +170,9 @@ impl Replica {
             let (id, offset) = position.clone().unwrap_or_else(|| (random_id(rng), 0));
             self.say(&format!("+FULLRESYNC {id} {offset}\r\n"), table);
         }
-        let Handshake { dialect, is_filtered, takes_mark, .. } = self.handshake;
+        let Handshake { is_filtered: only_libraries, takes_mark, .. } = self.handshake;
         let options =
-            FileOptions { dialect, only_libraries: is_filtered, created_ms: now.wall_ms, position };
+            FileOptions { receiver, compresses, only_libraries, created_ms: now.wall_ms, position };
         if self.handshake.omits_libraries {
             tables.old_values.snapshot(snapshot).omit_libraries();
         }

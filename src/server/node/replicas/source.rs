@@ -2,7 +2,11 @@
 
 use crate::{connections::Connections, monitoring::stats::Stats, peers::weaker_keys::Answers};
 use base::rng::Rng;
-use data::{command::parameters::Settings, store::strong::Tables};
+use data::{
+    command::{parameters::Settings, tuning::Tuning},
+    rdb::Receiver,
+    store::strong::Tables,
+};
 use strong::Engine;
 
 pub(crate) struct Source<'a> {
@@ -11,6 +15,9 @@ pub(crate) struct Source<'a> {
     pub(crate) table: &'a mut Connections,
     pub(crate) rng: &'a mut Rng,
     pub(crate) settings: &'a Settings,
+    pub(crate) tuning: &'a Tuning,
+    /// The server that a dump is for, unless its client names another.
+    pub(crate) receiver_of_dumps: Receiver,
     pub(crate) stats: &'a mut Stats,
     /// False while the node is leaving or fenced.
     pub(crate) may_serve: bool,

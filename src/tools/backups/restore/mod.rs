@@ -32,7 +32,7 @@ use client::{
     ConnectOptions, LazyOptions, Targets,
     loader::{Destination, Loader, Resume},
 };
-use data::export::Dialect;
+use data::rdb::Receiver;
 use log::{CheckpointWriter, Disk as _, Entry, OpenError};
 use node::{backup::STRONG_DATABASES_KEY, lineage};
 use os::{Directory, NodeError};
@@ -239,7 +239,7 @@ impl Restore<'_> {
             indexes: self.selection.indexes(&backup.contents, &routes),
             selection: &self.selection,
             libraries: self.libraries(&backup.contents),
-            dialect: if self.valkey { Dialect::Valkey } else { Dialect::Redis },
+            receiver: if self.valkey { Receiver::ANY_VALKEY } else { Receiver::ANY_REDIS },
         };
         let Converted { version, keys: written, bytes } = conversion.write(&output)?;
         output.publish()?;

@@ -8,7 +8,8 @@ use std::io::{self, Write as _};
 use base::record::{Db, Record};
 use client::loader::Destination;
 use data::{
-    export::{Dialect, FileOptions, KeyCursor, Outline, RdbEncoder},
+    export::{FileOptions, KeyCursor, Outline, RdbEncoder},
+    rdb::Receiver,
     search::Definition,
     store::strong::{Change, Kind, StrongDb, WholeKey, has_deadline},
 };
@@ -38,7 +39,7 @@ pub(super) struct Conversion<'a> {
     /// The code of each function library.
     pub(super) libraries: Vec<&'a [u8]>,
     pub(super) indexes: Vec<Definition>,
-    pub(super) dialect: Dialect,
+    pub(super) receiver: Receiver,
 }
 
 /// What the file has.
@@ -53,7 +54,12 @@ impl Conversion<'_> {
     pub(super) fn write(&self, output: &OutputFile) -> Result<Converted, Failure> {
         let (replayer, outline) = self.replay(output)?;
         let created_ms = self.backup.header.begun_ms.unwrap_or_else(now_ms);
-        let options = FileOptions { dialect: self.dialect, created_ms, ..FileOptions::default() };
+        let options = FileOptions {
+            receiver: self.receiver,
+            compresses: true,
+            created_ms,
+            ..FileOptions::default()
+        };
         let (mut buffer, mut bytes, mut count) = (Vec::new(), 0, 0);
         let mut flush = |buffer: &mut Vec<u8>| {
             bytes += buffer.len() as u64;
@@ -78,7 +84,7 @@ impl Conversion<'_> {
         });
         encoder.end(&mut buffer);
         written.and_then(|()| flush(&mut buffer)).map_err(|error| output.failure(&error))?;
-        Ok(Converted { version: outline.version(self.dialect), keys: count, bytes })
+        Ok(Converted { version: outline.version(self.receiver), keys: count, bytes })
     }
 
     /// Reads the wanted databases of the backup.

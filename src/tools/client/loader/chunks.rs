@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use data::rdb::{self, Group, Id, Pending, Stream, Strings, Value};
+use data::rdb::{self, Group, Id, Pending, Receiver, Stream, Strings, Value};
 
 use super::parts::{Parted, Unreadable};
 
@@ -26,8 +26,18 @@ pub fn fill<E: From<Unreadable>>(
     value: Parted<'_>,
     send: &mut Send<'_, E>,
 ) -> Result<(), E> {
+    fill_for(Receiver::RECENT_REDIS, key, value, send)
+}
+
+/// Like [`fill`], for a server that need not be quorate.
+pub(super) fn fill_for<E: From<Unreadable>>(
+    receiver: Receiver,
+    key: &[u8],
+    value: Parted<'_>,
+    send: &mut Send<'_, E>,
+) -> Result<(), E> {
     match value.last {
-        Value::Stream(stream) => fill_stream(key, stream, value, send),
+        Value::Stream(stream) => fill_stream(receiver, key, stream, value, send),
         _ => value.each(|part| add_elements(key, part, send)),
     }
 }
@@ -113,6 +123,7 @@ fn add<'a, E, const N: usize>(
 
 /// `stream` is the last part of `value`.
 fn fill_stream<E: From<Unreadable>>(
+    receiver: Receiver,
     key: &[u8],
     stream: &Stream,
     value: Parted<'_>,
@@ -139,11 +150,13 @@ fn fill_stream<E: From<Unreadable>>(
         empty.groups.push(Group { name, consumers, pending, ..*group });
         later.push(rest);
     }
-    send(&[b"RESTORE", key, b"0", &rdb::dump(&Value::Stream(Box::new(empty)))])?;
+    send(&[b"RESTORE", key, b"0", &rdb::dump_for(receiver, &Value::Stream(Box::new(empty)))])?;
     value.each(|part| add_elements(key, part, send))?;
     let (last, added, deleted) =
         (text(stream.last), digits(stream.added), text(stream.deleted_max));
-    send(&[b"XSETID", key, &last, b"ENTRIESADDED", &added, b"MAXDELETEDID", &deleted])?;
+    let set_id: [&[u8]; 7] =
+        [b"XSETID", key, &last, b"ENTRIESADDED", &added, b"MAXDELETEDID", &deleted];
+    send(if receiver.is_before_redis_7() { &set_id[..3] } else { &set_id })?;
     for (group, rest) in stream.groups.iter().zip(later) {
         for Pending { id, consumer, delivered_ms, deliveries } in rest {
             let owner = group.consumers.get(consumer).map_or(&[][..], |owner| &owner.name);

@@ -3,8 +3,8 @@
 //!
 //! A string is one SET, and a small collection one RESTORE. A large collection is filled [in pieces](super::chunks)
 //! under a temporary name, its length is checked, and then it is renamed. So no client sees it half written, and
-//! repeating a run duplicates no elements. Valkey can't restore Redis' payload of a hash with expiring fields, so it
-//! gets such a hash like a large one.
+//! repeating a run duplicates no elements. Payloads are written for the release that the server names in HELLO. A hash
+//! with expiring fields is written like a large one, unless the server is Redis 7.4 or later.
 //!
 //! If existing keys are to be kept, the node decides in the same step in which it writes: with SET NX, RESTORE without
 //! REPLACE, or RENAMENX. The levels `quorum` and `eventual` have no conditional write, so there EXISTS comes first.
@@ -15,7 +15,7 @@ use base::{
     record::KEY_SIZE_MAX,
     slot::{SLOTS, Slot},
 };
-use data::rdb;
+use data::rdb::{self, Dialect, Feature, Receiver};
 use tool::{
     Failure,
     output::{KEY_DISPLAY_MAX, display_key, escape_controls},
@@ -114,8 +114,8 @@ pub struct Pipeline {
     unavailable_in_a_row: usize,
     /// Whether the cluster has refused a RENAME across slots, which means that it has shards.
     has_shards: bool,
-    /// Whether the node is a Valkey server. `None` until that matters.
-    is_valkey: Option<bool>,
+    /// The release of the server. `None` until that matters.
+    receiver: Option<Receiver>,
     /// The position of the last key that was acknowledged before any was refused.
     pub(crate) acknowledged: u64,
     /// Number of keys that were acknowledged.
@@ -158,7 +158,7 @@ impl Pipeline {
             db: Destination::STRONG,
             unavailable_in_a_row: 0,
             has_shards: false,
-            is_valkey: None,
+            receiver: None,
             acknowledged: 0,
             written: 0,
             kept: 0,
@@ -194,7 +194,8 @@ impl Pipeline {
             (Content::Collection(value), expires_at)
                 if !content.is_large() && self.can_restore(value.last)? =>
             {
-                let (expires_at, payload) = (expires_at.unwrap_or(b"0"), rdb::dump(value.last));
+                let payload = rdb::dump_for(self.receiver_for(value.last)?, value.last);
+                let expires_at = expires_at.unwrap_or(b"0");
                 let args: [&[u8]; 6] =
                     [b"RESTORE", key, expires_at, &payload, b"ABSTTL", b"REPLACE"];
                 self.queue(&args[..args.len() - usize::from(self.keeps_existing)], pending)
@@ -349,12 +350,25 @@ impl Pipeline {
 
     /// Returns whether a small collection can be written with one RESTORE.
     fn can_restore(&mut self, value: &rdb::Value) -> io::Result<bool> {
-        if value.has_expiring_fields() && self.is_valkey.is_none() {
+        let receiver = self.receiver_for(value)?;
+        let takes_times =
+            receiver.dialect() == Dialect::Redis && receiver.has(Feature::FieldExpiry);
+        Ok(takes_times || !value.has_expiring_fields())
+    }
+
+    /// Returns the release of the server. It is asked for that at the first value whose encoding depends on it.
+    fn receiver_for(&mut self, value: &rdb::Value) -> io::Result<Receiver> {
+        let matters = value.has_expiring_fields() || matches!(value, rdb::Value::Stream(_));
+        if matters && self.receiver.is_none() {
             self.finish()?;
             let hello = self.connection.hello(false)?;
-            self.is_valkey = Some(hello.field("server").and_then(Value::text) == Some(b"valkey"));
+            let [server, version] =
+                ["server", "version"].map(|name| hello.field(name).and_then(Value::text));
+            let dialect = if server == Some(b"valkey") { Dialect::Valkey } else { Dialect::Redis };
+            let named = version.and_then(|version| Receiver::with_version(dialect, version));
+            self.receiver = Some(named.unwrap_or_default());
         }
-        Ok(!value.has_expiring_fields() || self.is_valkey != Some(true))
+        Ok(self.receiver.unwrap_or_default())
     }
 
     fn set_large(
@@ -412,7 +426,8 @@ impl Pipeline {
 
     fn fill(&mut self, name: &[u8], value: Parted<'_>) -> Result<(), WriteError> {
         self.call_checked(&[b"DEL", name])?;
-        self.call_all(|send| chunks::fill(name, value, send))?;
+        let receiver = self.receiver_for(value.last)?;
+        self.call_all(|send| chunks::fill_for(receiver, name, value, send))?;
         // Eviction or a flush may have taken the first pieces.
         if self.call_checked(&[chunks::length_command(value.last), name])?
             != Value::Integer(value.count() as i64)

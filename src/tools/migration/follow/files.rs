@@ -5,13 +5,16 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read as _},
+    io::{self, BufReader, Read as _},
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
 use client::{BUSY_TIMEOUT, ConnectOptions, Nodes, Targets};
-use data::store::strong::StrongDb;
+use data::{
+    rdb::{Reader, Receiver},
+    store::strong::StrongDb,
+};
 use tool::{Failure, output::size};
 
 use super::{
@@ -57,6 +60,24 @@ impl RedisFiles {
     pub fn modified(&self) -> Option<SystemTime> {
         let single = [&self.snapshot, &self.append_file].map(|name| self.dir.join(name));
         self.parts().chain(single).filter_map(|path| modified(&path)).max()
+    }
+
+    /// Returns the server that has last used a file which one of the `find` methods has returned, if that can be told.
+    pub fn server_of(&self, source: &Path) -> Option<Receiver> {
+        let mut paths = self.list(source).ok()?;
+        paths.truncate(1);
+        // An upgrade does not rewrite the append-only files, so a later snapshot counts first.
+        paths.extend(self.find_snapshot());
+        paths.sort_by_key(|path| std::cmp::Reverse(modified(path)));
+        let read = |path: &PathBuf| Reader::server_of(BufReader::new(File::open(path).ok()?));
+        // Redis 7 moves a single append-only file into a folder with a manifest.
+        match paths.iter().find_map(read) {
+            Some(old) if old.is_before_redis_7() && source == self.manifest() => {
+                Some(Receiver::REDIS_7_0)
+            }
+            None if source == self.dir.join(&self.append_file) => Some(Receiver::REDIS_6_2),
+            named => named,
+        }
     }
 
     /// Loads a file that one of the `find` methods has returned. The node's databases must all be strong.

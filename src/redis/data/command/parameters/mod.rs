@@ -216,6 +216,7 @@ pub fn parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
     all().map(|(name, parameter)| {
         let accepted = match parameter {
             Parameter::Directive(_) | Parameter::Fixed(_) => "only the current value",
+            Parameter::Ignored(_) if name == "rdbcompression" => "any valid value",
             Parameter::Ignored(_) => "any value that Redis accepts; it has no effect",
             Parameter::Immutable(_) => "no value (read-only, as in Redis)",
             Parameter::Password | Parameter::Setting(_) => "any valid value",

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     command::propagated::Commands,
-    rdb,
+    rdb::{self, Receiver},
     store::{
         sequence::{Diff, Pruned, Sequence, Steps},
         spill::Reader,
@@ -87,7 +87,8 @@ impl Edited<'_> {
         if (descriptor.is_complete)(after)
             && meter.check_size(copy_size + memory_of_dump(after)).is_ok()
         {
-            let payload = rdb::dump(&(descriptor.value)(after));
+            // All replicas get the same commands, and each has its own times for the consumers of a stream.
+            let payload = rdb::dump_for(Receiver::ANY_REDIS, &(descriptor.value)(after));
             commands.command(&[b"RESTORE", self.key, b"0", &payload, b"REPLACE"]);
         }
     }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     rdb::{
-        encode,
+        Receiver, encode,
         output::{Output, number},
     },
     store::sequence::Sequence,
@@ -48,14 +48,19 @@ impl Step {
     pub(crate) const FIRST: Self = Self::Node { done: 0 };
 
     /// Writes this part of the stream with the elements `all`. Returns the next step, or `None` at the end.
-    pub(crate) fn write(self, all: Sequence<'_>, out: &mut impl Output) -> Option<Self> {
+    pub(crate) fn write(
+        self,
+        all: Sequence<'_>,
+        receiver: Receiver,
+        out: &mut impl Output,
+    ) -> Option<Self> {
         let stream = Stream { all };
         Some(match self {
-            Self::Node { done } => node(stream, done, out),
+            Self::Node { done } => node(stream, done, receiver, out),
             Self::Group { group } => {
                 let (name, stored) = group_at(stream, group)?;
                 let progress = (pair(stored.last_id), stored.entries_read);
-                encode::group(&name, progress, stream.pending_count(stored, None), out);
+                encode::group(&name, progress, stream.pending_count(stored, None), receiver, out);
                 Self::Pending { group, done: 0 }
             }
             Self::Pending { group, done } => {
@@ -79,7 +84,7 @@ impl Step {
                     return Some(Self::Group { group: group + 1 });
                 };
                 let pending_count = stream.pending_count(stored, Some(one));
-                encode::consumer(&name, (one.seen_ms, one.active_ms), pending_count, out);
+                encode::consumer(&name, (one.seen_ms, one.active_ms), pending_count, receiver, out);
                 Self::Owned { group, consumer, done: 0 }
             }
             Self::Owned { group, consumer, done } => {
@@ -99,18 +104,18 @@ impl Step {
 }
 
 /// Writes the node that follows the first `done` entries or, after the last node, all that precedes the first group.
-fn node(stream: Stream<'_>, done: usize, out: &mut impl Output) -> Step {
+fn node(stream: Stream<'_>, done: usize, receiver: Receiver, out: &mut impl Output) -> Step {
     let (len, shapes) = (node_len(stream.all, done), stream.shapes());
     if len == 0 {
         let all = stream.summary();
         let ids = [all.last_id, all.first_id, all.max_deleted_id].map(pair);
-        encode::summary((all.len, all.added), ids, out);
+        encode::summary((all.len, all.added), ids, receiver, out);
         number(stream.groups().len() as u64, out);
         return Step::Group { group: 0 };
     }
     let first = stream.entries().start + done;
     let entries = stream.all.range(first..first + len).map(|element| shapes.entry(element));
-    encode::node(entries.map(|entry| (pair(entry.id), entry.fields())), out);
+    encode::node(entries.map(|entry| (pair(entry.id), entry.fields())), receiver, out);
     Step::Node { done: done + len }
 }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use base::rng::Rng;
 use quorate_data::{
     command::value_of,
-    export::{Dialect, FileOptions, RdbWriter},
+    export::{FileOptions, RdbWriter},
     propagation::Translator,
-    rdb::{self, Reader, Unfit, Value},
+    rdb::{self, Reader, Receiver, Unfit, Value},
 };
 
 use super::of;
@@ -64,10 +64,10 @@ pub(super) struct Export {
 }
 
 impl Export {
-    pub(super) fn begin(tables: &mut Tables, dialect: Dialect) -> Self {
-        let options = FileOptions { dialect, ..FileOptions::default() };
+    pub(super) fn begin(tables: &mut Tables, options: FileOptions) -> Self {
+        let expected = keys_of(tables, options.receiver);
         let writer = RdbWriter::new(tables.begin_snapshot(), options, tables);
-        Self { writer, file: Vec::new(), expected: keys_of(tables) }
+        Self { writer, file: Vec::new(), expected }
     }
 
     /// Writes a slice. Returns whether the file is complete.
@@ -88,13 +88,22 @@ impl Export {
     }
 }
 
-/// Returns what DUMP says of each key.
-fn keys_of(tables: &Tables) -> Option<Keys> {
+/// Returns the options of a file that has all that the tables have.
+pub(super) fn lossless(compresses: bool) -> FileOptions {
+    FileOptions { receiver: Receiver::RECENT_REDIS, compresses, ..FileOptions::default() }
+}
+
+fn named(name: &str) -> Receiver {
+    Receiver::parse(name.as_bytes()).expect("a release")
+}
+
+/// Returns what a payload for `receiver` says of each key.
+fn keys_of(tables: &Tables, receiver: Receiver) -> Option<Keys> {
     let mut keys = Keys::new();
     for (db, record) in tables.keys.records() {
         let string = || Value::String(record.value.expect("a value").to_vec());
         let value = tables.keys.whole(db, record).collection.map_or_else(string, value_of);
-        let value = match rdb::load(&rdb::dump(&value), u64::MAX).ok()? {
+        let value = match rdb::load(&rdb::dump_for(receiver, &value), u64::MAX).ok()? {
             Err(Unfit::Empty) => continue,
             loaded => loaded.ok()?,
         };
@@ -143,8 +152,9 @@ fn a_file_has_the_keys_of_one_moment_whatever_is_written_and_undone_meanwhile() 
         // Some fields expire for good. `key1` is due, and stays in the tables.
         host.wall_ms += 2000 * seed;
         run(&mut host, &["HLEN", "expiring"]);
-        let dialect = [Dialect::Redis, Dialect::Valkey][seed as usize % 2];
-        let mut export = Export::begin(&mut host.tables, dialect);
+        let receiver = named(["Redis 7.4", "Valkey 9.1"][seed as usize % 2]);
+        let mut export =
+            Export::begin(&mut host.tables, FileOptions { receiver, ..lossless(seed >= 6) });
         assert!(
             export.expected.as_ref().is_some_and(|keys| keys.contains_key(&(0, "key1".into())))
         );
@@ -191,7 +201,7 @@ fn a_file_has_what_a_replica_has_got_of_the_keys_that_are_arriving() {
             };
             *sent.entry(command.items[1].body().into()).or_default() += count;
         }
-        let keys = read(&whole_file(&mut to, FileOptions::default())).0;
+        let keys = read(&whole_file(&mut to, lossless(false))).0;
         for (key, count) in &sent {
             let found = match &keys[&(0, key.clone())].1 {
                 Value::Hash(all, times) => times.iter().take(all.len() / 2).flatten().count(),
@@ -203,7 +213,10 @@ fn a_file_has_what_a_replica_has_got_of_the_keys_that_are_arriving() {
         assert!(is_restored || !keys.contains_key(&(0, "stream".into())));
     }
     assert!(sent[&b"zset"[..]] == 600 && is_restored);
-    assert!(Some(read(&whole_file(&mut to, FileOptions::default())).0) == keys_of(&to.tables));
+    assert!(
+        Some(read(&whole_file(&mut to, lossless(false))).0)
+            == keys_of(&to.tables, Receiver::RECENT_REDIS)
+    );
 }
 
 /// Undo first restores the tree as it was in the middle of the edit, under the version from before it.
@@ -211,7 +224,7 @@ fn a_file_has_what_a_replica_has_got_of_the_keys_that_are_arriving() {
 fn an_edit_that_is_undone_in_two_steps_leaves_no_trace() {
     let mut host = filled(1, 1);
     let (mut export, before) =
-        (Export::begin(&mut host.tables, Dialect::Redis), host.tables.savepoint());
+        (Export::begin(&mut host.tables, lossless(false)), host.tables.savepoint());
     run(&mut host, &Vec::from_iter("HDEL hash 1 2 3 4 5 6 7 8 9 10 11 12 100".split(' ')));
     host.tables.undo_to(before);
     export.finish(&mut host.tables);
@@ -220,18 +233,36 @@ fn an_edit_that_is_undone_in_two_steps_leaves_no_trace() {
 #[test]
 fn a_file_has_the_oldest_version_that_holds_its_contents() {
     let mut host = Host::new(4, 1);
-    for (command, of_redis, of_valkey) in [
-        (&["HSET", "hash", "f", "v"][..], "REDIS0009", "REDIS0009"),
-        (&["FUNCTION", "LOAD", LIBRARY], "REDIS0010", "REDIS0010"),
-        (&["XADD", "stream", "*", "f", "v"], "REDIS0011", "REDIS0011"),
-        (&["HEXPIRE", "hash", "9", "FIELDS", "1", "f"], "REDIS0012", "VALKEY080"),
-        (&["DEL", "hash", "stream"], "REDIS0010", "REDIS0010"),
+    let receivers = ["Redis 6.2.14", "Redis 7.0.15", "Redis 8.8", "Valkey 8.1"].map(named);
+    // A mark follows the version if the receiver can't load the file.
+    for (command, wanted) in [
+        (&["HSET", "hash", "f", "v"][..], "9 9 9 9"),
+        (&["XADD", "stream", "*", "f", "v"], "9 10 11 11"),
+        (&["FUNCTION", "LOAD", LIBRARY], "10! 10 11 11"),
+        (&["HEXPIRE", "hash", "9", "FIELDS", "1", "f"], "12!! 12! 12 80!"),
+        (&["DEL", "hash", "stream"], "10! 10 10 10"),
     ] {
         run(&mut host, command);
-        for (dialect, header) in [(Dialect::Redis, of_redis), (Dialect::Valkey, of_valkey)] {
-            let file = whole_file(&mut host, FileOptions { dialect, ..FileOptions::default() });
-            assert!(file.starts_with(header.as_bytes()), "{command:?}");
-        }
+        let found = receivers.map(|receiver| {
+            let (tables, mut file) = (&mut host.tables, Vec::new());
+            let options = FileOptions { receiver, ..FileOptions::default() };
+            let mut writer = RdbWriter::new(tables.begin_snapshot(), options, tables);
+            writer.write(tables, usize::MAX, &mut file);
+            assert_eq!(Reader::server_of(&file[..]), Some(receiver));
+            let version = str::from_utf8(&file[6..9]).expect("digits").trim_start_matches('0');
+            format!("{version}{}", "!".repeat(writer.misfits.len()))
+        });
+        assert_eq!(found.join(" "), wanted, "{command:?}");
+    }
+}
+
+#[test]
+fn a_file_for_an_old_release_has_the_streams_of_its_payloads() {
+    for name in ["Redis 6.2", "Redis 7.0", "Redis 7.2"] {
+        let mut host = filled(4, 1);
+        run(&mut host, &["DEL", "expiring"]);
+        let options = FileOptions { receiver: named(name), ..lossless(true) };
+        Export::begin(&mut host.tables, options).finish(&mut host.tables);
     }
 }
 
@@ -249,7 +280,7 @@ fn a_file_has_the_libraries_with_or_without_the_keys() {
 #[test]
 fn an_abandoned_file_holds_nothing() {
     let mut host = filled(4, 1);
-    let mut export = Export::begin(&mut host.tables, Dialect::Redis);
+    let mut export = Export::begin(&mut host.tables, lossless(false));
     run(&mut host, &["DEL", "list", "key600"]);
     assert!(!export.advance(&mut host.tables, 100));
     export.writer.abandon(&mut host.tables);

@@ -20,8 +20,7 @@ mod sorted_sets;
 mod streams;
 
 use base::{proto::Style, rng::Rng};
-use export::Export;
-use quorate_data::export::Dialect;
+use export::{Export, lossless};
 
 use crate::{
     host::{Ask, Host, Words},
@@ -180,7 +179,8 @@ impl Trial<'_> {
         tables.forget_undo(tables.savepoint());
         [&undone, copy, &self.follower, tables].into_iter().for_each(Tables::check);
         [&mut self.follower, tables].into_iter().for_each(|it| it.old_values.garbage.free_some());
-        (self.start, self.export) = (start(tables), Export::begin(tables, Dialect::Redis));
+        let compresses = self.host.rng.clone().below(2) == 0;
+        (self.start, self.export) = (start(tables), Export::begin(tables, lossless(compresses)));
     }
 }
 
@@ -217,7 +217,7 @@ pub(crate) fn check(forms: &Forms) {
         let mut trial = Trial {
             forms,
             start: start(&mut host.tables),
-            export: Export::begin(&mut host.tables, Dialect::Redis),
+            export: Export::begin(&mut host.tables, lossless(true)),
             host,
             redis,
             replica,
