@@ -115,8 +115,11 @@ impl<R: BufRead> Input<R> {
             let count = 2 + high + usize::from(if high == 7 { self.byte()? } else { 0 });
             let distance = 1 + usize::from(u16::from_be_bytes([low, self.byte()?]));
             let from = out.len().checked_sub(distance).ok_or_else(|| self.invalid(DAMAGED))?;
-            // Copy byte by byte, because the source may overlap the bytes being added.
-            (from..from + count).for_each(|at| out.push(out[at]));
+            // The source may overlap the bytes being added, which then repeat it. Each copy doubles it.
+            let end = out.len() + count;
+            while out.len() < end {
+                out.extend_from_within(from..out.len().min(from + end - out.len()));
+            }
         }
         if self.offset > end || (whole && (self.offset, out.len() as u64) != (end, size)) {
             return Err(self.invalid(DAMAGED));

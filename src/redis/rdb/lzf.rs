@@ -40,8 +40,7 @@ impl Compressor {
         self.output.clear();
         let (mut written, mut at) = (0, 1);
         while let Some(from) = self.remember(block, at) {
-            let pairs = block[from..].iter().zip(&block[at..]).take(MATCH_MAX);
-            let size = pairs.take_while(|(earlier, later)| earlier == later).count();
+            let size = common_size(&block[from..], &block[at..block.len().min(at + MATCH_MAX)]);
             if size < MATCH_MIN || at - from > DISTANCE_MAX {
                 at += 1 + (at - written) / SKIP_AFTER;
                 continue;
@@ -86,6 +85,20 @@ impl Compressor {
             long => self.output.extend([7 << 5 | high, (long - 7) as u8, low]),
         }
     }
+}
+
+/// Returns the number of equal bytes at the start of both. `later` is the shorter one.
+#[inline]
+fn common_size(earlier: &[u8], later: &[u8]) -> usize {
+    let mut size = 0;
+    while let (Some(a), Some(b)) = (earlier[size..].first_chunk(), later[size..].first_chunk()) {
+        let difference = u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b);
+        if difference != 0 {
+            return size + difference.trailing_zeros() as usize / 8;
+        }
+        size += 8;
+    }
+    size + earlier[size..].iter().zip(&later[size..]).take_while(|(a, b)| a == b).count()
 }
 
 #[cfg(test)]
