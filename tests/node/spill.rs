@@ -89,6 +89,18 @@ fn the_data_exceed_the_memory_by_max_spill_and_then_writes_get_an_error_that_nam
 }
 
 #[test]
+fn a_sorted_set_that_grows_at_random_places_outgrows_the_memory() {
+    for limit in LIMITS {
+        let (mut members, [leader, ..]) = three("noeviction", limit, [SPILL; 3]);
+        for number in 0..3000 {
+            let request = format!("ZADD schedule {} {number:02000}", number * 7919 % 3000);
+            assert_eq!(ask(&mut members, leader, &request).trim_end(), ":1", "{number}");
+        }
+        assert!(info(&mut members, leader, "spill_hot_bytes") < 1_500_000, "{limit:?}");
+    }
+}
+
+#[test]
 fn the_status_and_the_metrics_show_the_cold_data_and_the_waits() {
     let (mut members, [leader, ..]) = three("noeviction", Limit::MaxMemory, [SPILL; 3]);
     assert_eq!(members.write(leader, 0..300), 300);
