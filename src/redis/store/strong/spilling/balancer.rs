@@ -2,7 +2,7 @@
 //!
 //! 1. The middle of lists and streams that are being changed. They are read in order, which costs least.
 //! 2. The keys that were written longest ago, except those of the latest writes.
-//! 3. Other large trees that are being changed, and only somewhat above the limit: each change would read a random leaf.
+//! 3. Other large trees that are being changed, and only above a margin: each change would read a random leaf.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
