@@ -182,7 +182,9 @@ struct CutOverFlags {
     ])]
     cut_over: bool,
 
-    /// Give up if writers wait this long [default: 900ms, without PSYNC 5s]
+    /// Give up if writers wait this long [default: 900ms]
+    ///
+    /// For a source that is followed by its keyspace events, the default is 5s.
     #[arg(long, value_name = "SECONDS", requires = "cut_over", value_parser = durations::positive_seconds)]
     max_pause: Option<Duration>,
 

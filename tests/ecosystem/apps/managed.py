@@ -26,7 +26,8 @@ from support.resp import LOOPBACK, Connection, ask
 from support.skip import installed
 
 # What the documents of ElastiCache list as restricted.
-RESTRICTED = "acl bgrewriteaof bgsave config debug failover migrate module psync replconf replicaof save shutdown slaveof sync"
+RESTRICTED = ("acl bgrewriteaof bgsave config debug failover migrate module psync replconf replicaof save shutdown "
+              "slaveof sync")
 
 
 def as_provider(port: int, *words: object) -> str:
@@ -104,7 +105,7 @@ def checks(quorate: str) -> list[str]:
         packages.for_node(machine.folder, HERE / "moving.mjs")
         servers, cluster = [machine.port(), machine.port()], Cluster(machine, quorate)
         flags = ["--bind", LOOPBACK, "--save", "", "--repl-diskless-sync-delay", 0, "--notify-keyspace-events", "AKE",
-                 "--masteruser", "provider", "--masterauth", "secret", *"--user provider on >secret ~* &* +@all".split(),
+                 *"--masteruser provider --masterauth secret --user provider on >secret ~* &* +@all".split(),
                  *"--user default on nopass ~* &* +@all".split(), *(f"-{name}" for name in RESTRICTED.split())]
         machine.start(servers[0], redis_server, "--port", servers[0], *flags)
         machine.start(servers[1], redis_server, "--port", servers[1], *flags, "--replicaof", LOOPBACK, servers[0])
