@@ -22,7 +22,6 @@ mod lagging_disk;
 mod late_writes;
 mod leases;
 mod long_work;
-mod managed;
 mod members;
 mod messages;
 mod mixed;
@@ -119,8 +118,6 @@ impl Case {
         };
         if features.has(Feature::Standby) {
             standby::add(&mut case, features);
-        } else {
-            managed::maybe_add(&mut case);
         }
         if operations.is_none() {
             sessions::add(&mut case, features);
