@@ -51,7 +51,7 @@ pub(super) struct Balancer {
     /// been deleted or replaced since, which does no harm.
     busy: [BTreeSet<(usize, usize)>; 2],
     /// The trees of the first kind whose hot leaves a snapshot shares, and the bytes by which each has grown since.
-    /// They wait for its end, or until their new leaves are worth a write.
+    /// These trees wait until the snapshot ends, or until their new leaves are worth a write.
     shared: BTreeMap<(usize, usize), usize>,
     /// The hot bytes at the end of the last round.
     last_hot: u64,

@@ -35,14 +35,14 @@ pub(crate) struct Classes(pub(super) u64);
 /// How a copy learns what a command has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// It has events in these classes if it changes a key. With the flag, it always does.
+    /// The command has events in these classes if it changes a key. With the flag, it always does.
     Events(Classes, bool),
     Gap,
     Groups,
-    /// It changes function libraries or search indexes.
+    /// The command changes function libraries or search indexes.
     Definitions,
     Harmless,
-    /// It may change any key of a module, without an event.
+    /// The command may change any key of a module, without an event.
     Unannounced,
 }
 
