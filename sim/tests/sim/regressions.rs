@@ -183,3 +183,8 @@ fn an_index_whose_estimate_is_too_high_is_built_in_a_shard_with_leases() {
         None
     );
 }
+
+#[test]
+fn a_single_node_that_has_its_whole_log_leaves_out_no_change() {
+    assert_eq!(failure(include_str!("regressions/lost_snapshot_of_an_empty_log.json")), None);
+}

@@ -18,7 +18,7 @@ use crate::{
 use base::{record::Version, time::Instant};
 use data::store::strong::Tables;
 use log::Entry;
-use raft::{DataLoss, Position, Record, Snapshot};
+use raft::{DataLoss, Index, Position, Record, Snapshot};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Disk {
@@ -65,7 +65,7 @@ impl Disk {
             log.raft
                 .restore_term_starts(part.as_ref().and_then(Part::term_starts).unwrap_or_default());
         }
-        self.lacks_changes &= !starts_anew(part.as_ref());
+        self.lacks_changes &= !starts_anew(part.as_ref(), log);
         self.is_past_snapshot |= matches!(part, Some(Part::End { .. } | Part::Raft(_)));
         match (part, &mut log.content) {
             (Some(Part::Raft(record)), _) => {
@@ -182,10 +182,14 @@ fn begin_loading(head: Head, log: &mut RaftLog, tables: &mut Tables) {
     }
 }
 
-/// Whether the changes after `part` need none that was lost before it. That holds for a new snapshot, and for the
-/// record with which a single node accepts its loss: it makes its later changes to what is left.
-fn starts_anew(part: Option<&Part<'_>>) -> bool {
+/// Whether the changes after `part` need none that was lost before it. That holds for a new snapshot, for the first
+/// entry of the log, and for the record with which a single node accepts its loss: it makes its later changes to what
+/// is left.
+fn starts_anew(part: Option<&Part<'_>>, log: &RaftLog) -> bool {
     match part {
+        Some(Part::Raft(Record::Entry { previous, .. })) => {
+            previous.index.max(log.raft.commit()) == Index(0)
+        }
         Some(Part::Raft(Record::Promise(promise))) => promise.data_loss == DataLoss::Accepted,
         part => matches!(part, Some(Part::Begin(_) | Part::Backup(_))),
     }
