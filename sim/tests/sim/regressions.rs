@@ -188,3 +188,9 @@ fn an_index_whose_estimate_is_too_high_is_built_in_a_shard_with_leases() {
 fn a_single_node_that_has_its_whole_log_leaves_out_no_change() {
     assert_eq!(failure(include_str!("regressions/lost_snapshot_of_an_empty_log.json")), None);
 }
+
+#[test]
+fn a_client_gets_time_to_learn_the_role_of_a_node_that_has_restarted() {
+    let case = include_str!("regressions/restart_between_two_polls_of_the_role.json");
+    assert_eq!(failure(case), None);
+}

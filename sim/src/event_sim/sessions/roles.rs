@@ -34,9 +34,16 @@ pub(super) struct RoleClient<'c> {
 struct Belief {
     connection: Option<Connection>,
     is_master: Option<bool>,
-    /// The node's leader and term, and since when it has had them while no fault was in progress.
-    steady: Option<((NodeId, u64), u64)>,
+    /// The node's state, and since when it has had that while no fault was in progress.
+    steady: Option<(Standing, u64)>,
     is_wrong: bool,
+}
+
+/// A change of any of these may close the client's connection. A node can restart between two polls.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Standing {
+    incarnation: u64,
+    leader_and_term: (NodeId, u64),
 }
 
 impl<'c> RoleClient<'c> {
@@ -71,9 +78,10 @@ impl<'c> RoleClient<'c> {
                 (belief.steady, belief.is_wrong) = (None, false);
                 continue;
             };
+            let standing = Standing { incarnation: node.incarnation, leader_and_term: led };
             let since_us =
-                belief.steady.filter(|(by, _)| *by == led).map_or(view.now_us, |it| it.1);
-            belief.steady = Some((led, since_us));
+                belief.steady.filter(|(was, _)| *was == standing).map_or(view.now_us, |it| it.1);
+            belief.steady = Some((standing, since_us));
             let is_master = node.leads || are_all_masters;
             belief.is_wrong = belief.is_master != Some(is_master);
             self.has_agreed |= !belief.is_wrong;
