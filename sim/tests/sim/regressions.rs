@@ -194,3 +194,13 @@ fn a_client_gets_time_to_learn_the_role_of_a_node_that_has_restarted() {
     let case = include_str!("regressions/restart_between_two_polls_of_the_role.json");
     assert_eq!(failure(case), None);
 }
+
+#[test]
+fn the_parts_of_a_snapshot_fit_the_memory_of_a_small_leader() {
+    for case in [
+        include_str!("regressions/snapshot_part_above_the_window.json"),
+        include_str!("regressions/snapshot_part_above_the_window_after_a_partition.json"),
+    ] {
+        assert_eq!(failure(case), None);
+    }
+}

@@ -170,8 +170,8 @@ impl SnapshotSends {
             .min()
     }
 
-    /// Ends the transfers that Raft has stopped asking for, and sends the next parts of the others, `size` bytes each.
-    /// `allowed` is the memory for the parts on their way to one follower.
+    /// Ends the transfers that Raft has stopped asking for, and sends the next parts of the others, of up to `size`
+    /// bytes each. `allowed` is the memory for the parts on their way to one follower.
     pub(crate) fn run(
         &mut self,
         now: Instant,
@@ -185,7 +185,7 @@ impl SnapshotSends {
             return;
         }
         self.window = allowed.min(WINDOW);
-        let parts = self.parts_due(now, raft);
+        let (parts, size) = (self.parts_due(now, raft), size.min(self.window.max(1) as usize));
         self.all.retain_mut(|send| {
             if send.ends_at.is_some_and(|at| at <= now)
                 && raft.snapshot_for(send.to) == Some(send.index)
