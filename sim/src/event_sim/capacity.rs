@@ -37,7 +37,7 @@ const SMALL_WRITES: u64 = 256;
 /// The memory and the time of a costly request. Without a clock, that time is a million steps.
 const WORK_SIZE_MAX: usize = 64 * 1024;
 const TIME_MAX: Millis = Millis(1);
-/// Number of round trips for which the nodes are watched after costly requests.
+/// Minimum number of round trips for which the nodes are watched after costly requests.
 const COSTLY_ROUND_TRIPS: u64 = 6;
 
 impl World<'_> {
@@ -120,12 +120,22 @@ impl World<'_> {
             ..RequestLimits::DEFAULT
         };
         hosts.clone().for_each(|id| self.set_request_limits(id, low));
+        let mut ends = Vec::new();
         for (tag, request) in requests.iter().enumerate() {
             if let Some((_, end, _)) = self.call_any(request.node, Owner::Nobody) {
                 self.net.transmit(end, Segment::Bytes(bytes_of(request, tag)));
+                ends.push(end);
             }
         }
-        for _ in 0..COSTLY_ROUND_TRIPS {
+        let until_us = self.net.now_us + self.case.settle_ms() * 1000;
+        for round in 0.. {
+            // A request that still waits, as for an election, would succeed under the usual limits.
+            ends.retain(|end| {
+                !self.net.is_dead(*end) && !self.net.ends[*end].inbox.contains(&b'-')
+            });
+            if round >= COSTLY_ROUND_TRIPS && (ends.is_empty() || self.net.now_us > until_us) {
+                break;
+            }
             self.advance(2 * self.case.config.slowest_ms() + 5)?;
             for id in hosts.clone() {
                 // A node that has just started gets the limits before it can be elected.

@@ -15,6 +15,8 @@ use crate::{
 const REFUSING_MAX_US: u64 = 10_000_000;
 /// After a longer time without a request, a refusal may have another cause than the one before.
 const GAP_MAX_US: u64 = 2_000_000;
+/// The operator asks the nodes in turn, so fewer refusals of a change may be short ones with different causes.
+const CHANGE_REFUSALS_MIN: u32 = 3;
 
 /// The latest series of refusals in the strong databases, by node.
 #[derive(Debug, Default)]
@@ -60,9 +62,9 @@ impl Refusals {
     }
 }
 
-/// For one MEMBERS command: since when each node has refused it, without a problem that explains that.
+/// For one MEMBERS command: since when and how often each node has refused it, without a problem that explains that.
 #[derive(Debug, Default)]
-pub(super) struct ChangeRefusals(BTreeMap<usize, u64>);
+pub(super) struct ChangeRefusals(BTreeMap<usize, (u64, u32)>);
 
 impl ChangeRefusals {
     /// Takes note of a node's reply. One that begins with `ERR` says itself what is wrong with the command.
@@ -75,7 +77,11 @@ impl ChangeRefusals {
     ) -> Result<(), Failure> {
         if is_explained || !(reply.starts_with("NOREPLICAS") || reply.starts_with("INDOUBT")) {
             self.0.remove(&id);
-        } else if now_us >= *self.0.entry(id).or_insert(now_us) + REFUSING_MAX_US {
+            return Ok(());
+        }
+        let (first_us, count) = self.0.entry(id).or_insert((now_us, 0));
+        *count += 1;
+        if *count >= CHANGE_REFUSALS_MIN && now_us >= *first_us + REFUSING_MAX_US {
             let detail = format!(
                 "n{id} has refused {line} for 10 s, and no problem of it explains that: {reply}"
             );
@@ -104,4 +110,24 @@ pub(super) fn check_listed_problems(id: usize, node: &Node, now: Now) -> Result<
         let detail = format!("n{id} lists a problem of {peer}, which it does not reach");
         Err(Failure::new(Kind::Safety, "status", &detail))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_that_a_node_keeps_refusing_needs_an_explanation() {
+        let fails = |replies: &[(u64, bool)]| {
+            let mut refusals = ChangeRefusals::default();
+            replies.iter().any(|(second, is_explained)| {
+                let request = ("MEMBERS REMOVE 1", "NOREPLICAS");
+                refusals.check(second * 1_000_000, 0, request, *is_explained).is_err()
+            })
+        };
+        assert!(fails(&[(0, false), (5, false), (10, false)]));
+        assert!(!fails(&[(0, false), (5, true), (10, false)]));
+        assert!(!fails(&[(0, false), (10, false)]));
+        assert!(!fails(&[(0, false), (5, false), (9, false)]));
+    }
 }

@@ -204,3 +204,13 @@ fn the_parts_of_a_snapshot_fit_the_memory_of_a_small_leader() {
         assert_eq!(failure(case), None);
     }
 }
+
+#[test]
+fn a_costly_request_that_waits_for_an_election_still_meets_the_low_limits() {
+    assert_eq!(failure(include_str!("regressions/costly_request_during_an_election.json")), None);
+}
+
+#[test]
+fn two_refusals_of_a_change_with_different_causes_need_no_problem_in_the_status() {
+    assert_eq!(failure(include_str!("regressions/two_refusals_of_a_change.json")), None);
+}
