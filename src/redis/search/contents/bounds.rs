@@ -23,9 +23,27 @@ impl Bounds {
     /// Appends a block. No bound may be NaN.
     #[inline(always)]
     pub(super) fn push<S: Simd>(&mut self, simd: S, block: [f32; LANES]) {
-        let [a, b, c, d] = [0, 1, 2, 3].map(|at| f32x16::from_slice(simd, &block[16 * at..][..16]));
-        self.least.push(a.min(b).min(c.min(d)).reduce_min());
+        self.least.push(least_of(simd, &block));
         self.blocks.push(block);
+    }
+
+    /// Replaces the bounds at some ascending positions, wherever `bound_at` returns one. No bound may be NaN.
+    #[inline(always)]
+    pub(super) fn replace<S: Simd>(
+        &mut self,
+        simd: S,
+        positions: &[u32],
+        mut bound_at: impl FnMut(usize) -> Option<f32>,
+    ) {
+        let block_of = |at: &u32| *at as usize / LANES;
+        for some in positions.chunk_by(|one, other| block_of(one) == block_of(other)) {
+            let block = &mut self.blocks[block_of(&some[0])];
+            for at in some {
+                let old = &mut block[*at as usize % LANES];
+                *old = bound_at(*at as usize).unwrap_or(*old);
+            }
+            self.least[block_of(&some[0])] = least_of(simd, block);
+        }
     }
 
     /// Returns the greatest of the `count` least bounds, where `count` is not 0. Vectors without a bound don't count,
@@ -58,4 +76,10 @@ impl Bounds {
             }
         }
     }
+}
+
+#[inline(always)]
+fn least_of<S: Simd>(simd: S, block: &[f32; LANES]) -> f32 {
+    let [a, b, c, d] = [0, 1, 2, 3].map(|at| f32x16::from_slice(simd, &block[16 * at..][..16]));
+    a.min(b).min(c.min(d)).reduce_min()
 }

@@ -2,6 +2,7 @@
 //!
 //! This is RaBitQ (Gao and Long, 2024) without a centre. A code has the signs of the vector after a fixed rotation. It
 //! gives an estimate of the cosine to a query, whose error is nearly normal, with a known deviation.
+//! [Fine codes](super::fine_codes) then give a better estimate for the vectors that are left.
 //!
 //! Invariant: a code depends only on its vector, and a bound only on its code and the query. The sums are of integers,
 //! so all processors compute the same bits.
@@ -13,7 +14,10 @@ use fearless_simd::{Level, dispatch, f32x4, prelude::*, u8x16, u8x64, u16x32};
 use prefetch_index::prefetch_index;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::bounds::{Bounds, LANES};
+use super::{
+    bounds::{Bounds, LANES},
+    fine_codes::{FineCodes, FineQuery},
+};
 use crate::{
     distance::{Metric, Origin, Space},
     pausing::PausingMeter,
@@ -25,6 +29,9 @@ const DIMENSIONS: RangeInclusive<usize> = 64..=8192;
 const BLOCKS_AHEAD: usize = 1;
 /// A scan counts its steps after this many blocks.
 const BLOCKS_PER_CHUNK: usize = 64;
+/// How many fine codes ahead a refinement prefetches, and after how many it counts its steps.
+const CODES_AHEAD: usize = 8;
+const CODES_PER_CHUNK: usize = 1024;
 const ROTATION_ROUNDS: u64 = 2;
 /// The deviation of an estimate for a right angle, times the root of the dimensions: the root of `PI / 2 - 1`.
 const DEVIATION: f32 = 0.756;
@@ -40,6 +47,7 @@ const WEIGHT_MAX: f32 = 31.0;
 pub(crate) struct Codes {
     space: Space,
     blocks: Vec<Block>,
+    fine: FineCodes,
     len: usize,
 }
 
@@ -62,15 +70,20 @@ struct Code {
 impl Codes {
     /// Returns `None` if the space has too few or too many dimensions.
     pub(crate) fn new(space: Space) -> Option<Self> {
-        DIMENSIONS.contains(&space.dimensions).then_some(Self { space, blocks: Vec::new(), len: 0 })
+        let fine = FineCodes::new(space.dimensions.next_multiple_of(8));
+        let codes = Self { space, blocks: Vec::new(), fine, len: 0 };
+        DIMENSIONS.contains(&space.dimensions).then_some(codes)
     }
 
     pub(crate) const fn memory(&self) -> usize {
-        self.len * (self.space.dimensions.div_ceil(8) + 2 * size_of::<f32>())
+        self.len
+            * (self.space.dimensions.div_ceil(8) + 2 * size_of::<f32>() + self.fine.code_size())
     }
 
     pub(crate) fn push(&mut self, vector: &Origin) {
-        let code = Code::of(self.space, vector);
+        let numbers = vector.direction().map(rotate);
+        let code = Code::of(self.space, vector, numbers.as_deref());
+        self.fine.push(numbers.as_deref());
         if self.len.is_multiple_of(LANES) {
             let rows = vec![[0; LANES]; code.bytes.len()].into();
             self.blocks.push(Block { rows, scales: [0.0; LANES], lengths: [0.0; LANES] });
@@ -82,6 +95,7 @@ impl Codes {
     /// Removes a code. The last one takes its place.
     pub(crate) fn swap_remove(&mut self, at: usize) {
         self.len -= 1;
+        self.fine.swap_remove(at);
         let (block, lane) = (&self.blocks[self.len / LANES], self.len % LANES);
         let bytes = block.rows.iter().map(|row| row[column(lane)]).collect();
         let last = Code { bytes, scale: block.scales[lane], length: block.lengths[lane] };
@@ -94,16 +108,47 @@ impl Codes {
     /// Frees the codes from `len` on. They are unusable afterwards.
     pub(crate) fn free_from(&mut self, len: usize) {
         self.blocks.truncate(len.div_ceil(LANES));
+        self.fine.free_from(len);
     }
 
-    /// Returns a bound for each code, unless the query is zero or its numbers are extreme.
-    pub(crate) fn bounds(&self, query: &Origin, meter: &PausingMeter<'_>) -> Option<Bounds> {
-        let (query, mut bounds) = (Query::new(self.space, query)?, Bounds::new(self.len));
+    /// Prepares a query, unless it is zero or its numbers are extreme.
+    pub(crate) fn query(&self, vector: &Origin) -> Option<Query> {
+        Query::new(self.space, vector)
+    }
+
+    /// Returns a bound for each code.
+    pub(crate) fn bounds(&self, query: &Query, meter: &PausingMeter<'_>) -> Bounds {
+        let mut bounds = Bounds::new(self.len);
         for chunk in self.blocks.chunks(BLOCKS_PER_CHUNK) {
             dispatch!(Level::new(), simd => query.scan(simd, chunk, &mut bounds));
             meter.count(chunk.len() * LANES * (1 + self.space.dimensions / 1024));
         }
-        Some(bounds)
+        bounds
+    }
+
+    /// Replaces the bounds up to `limit` by those of the fine codes.
+    pub(crate) fn refine(
+        &self,
+        query: &Query,
+        bounds: &mut Bounds,
+        limit: f32,
+        meter: &PausingMeter<'_>,
+    ) {
+        let mut positions = Vec::new();
+        bounds.visit_up_to(limit, |at, _, _| positions.push(at as u32));
+        for chunk in positions.chunks(CODES_PER_CHUNK) {
+            dispatch!(Level::new(), simd => {
+                let mut ahead = chunk.iter().skip(CODES_AHEAD);
+                bounds.replace(simd, chunk, #[inline(always)] |at| {
+                    if let Some(later) = ahead.next() {
+                        self.fine.prefetch(*later as usize);
+                    }
+                    let length = self.blocks[at / LANES].lengths[at % LANES];
+                    Some(query.distance(self.fine.cosine_max(at, &query.fine)?, length))
+                });
+            });
+            meter.count(chunk.len() * (1 + self.space.dimensions / 256));
+        }
     }
 
     fn set(&mut self, at: usize, code: &Code) {
@@ -121,8 +166,9 @@ const fn column(lane: usize) -> usize {
 }
 
 impl Code {
-    fn of(space: Space, vector: &Origin) -> Self {
-        let Some(numbers) = vector.direction().map(rotate) else {
+    /// `numbers` is the rotated direction of the vector, if it has one.
+    fn of(space: Space, vector: &Origin, numbers: Option<&[f32]>) -> Self {
+        let Some(numbers) = numbers else {
             let scale = if vector.is_zero() { 0.0 } else { f32::NAN };
             return Self { bytes: vec![0; space.dimensions.div_ceil(8)], scale, length: 0.0 };
         };
@@ -131,7 +177,7 @@ impl Code {
         };
         Self {
             bytes: numbers.as_chunks().0.iter().map(signs).collect(),
-            scale: 1.0 / magnitude(&numbers),
+            scale: 1.0 / magnitude(numbers),
             length: length(space, vector),
         }
     }
@@ -139,7 +185,7 @@ impl Code {
 
 /// A rotated query, whose numbers are rounded to small integers, the weights.
 #[derive(Debug)]
-struct Query {
+pub(crate) struct Query {
     /// For each half of each byte of a code, and each value of that half: the weights whose signs agree with it.
     tables: Vec<[[u8; 16]; 2]>,
     /// The sum of all weights, without their signs.
@@ -147,6 +193,7 @@ struct Query {
     /// What a weight of 1 stands for.
     unit: f32,
     margin: f32,
+    fine: FineQuery,
     /// The distance is `constant + length * (of_square * length - of_cosine * cosine)`.
     constant: f32,
     of_square: f32,
@@ -177,6 +224,7 @@ impl Query {
             total: weights.iter().map(|weight| f32::from(weight.unsigned_abs())).sum(),
             unit,
             margin: DEVIATIONS * DEVIATION / (numbers.len() as f32).sqrt(),
+            fine: FineQuery::new(&numbers),
             constant,
             of_square,
             of_cosine,
@@ -218,12 +266,17 @@ impl Query {
             let estimate = product * self.unit * block.scales[lane];
             // The error is proportional to the sine.
             let variance = (1.0 - estimate * estimate).abs() + ROUNDING_VARIANCE;
-            let (cosine, length) = (estimate + self.margin * variance.sqrt(), block.lengths[lane]);
-            let bound =
-                self.constant + length * (self.of_square * length - self.of_cosine * cosine);
-            bounds[lane] = if bound.is_nan() { f32::NEG_INFINITY } else { bound };
+            bounds[lane] =
+                self.distance(estimate + self.margin * variance.sqrt(), block.lengths[lane]);
         }
         bounds
+    }
+
+    /// Returns the distance of a vector with this cosine and length, or minus infinity if that is undefined.
+    #[inline(always)]
+    fn distance(&self, cosine: f32, length: f32) -> f32 {
+        let distance = self.constant + length * (self.of_square * length - self.of_cosine * cosine);
+        if distance.is_nan() { f32::NEG_INFINITY } else { distance }
     }
 }
 
@@ -295,9 +348,11 @@ mod tests {
         space.split(&blob)
     }
 
-    #[test]
-    fn a_bound_is_rarely_above_the_distance() {
+    /// Returns how many of 3,600 bounds are above the distance, and how many are far below it. Those up to `limit` are
+    /// refined. `slack` is in standard deviations of the cosine of two random vectors.
+    fn count_bad_bounds(limit: f32, slack: f32) -> (usize, usize) {
         let (rng, mut above, mut far_below, mut count) = (&mut Rng::new(1), 0, 0, 0);
+        let meter = Meter::unlimited();
         for round in 0..90 {
             let dimensions = [64, 100, 250, 384, 1000][round % 5];
             let (element, metric) = (Element::ALL[round / 18], Metric::ALL[round % 3]);
@@ -307,19 +362,34 @@ mod tests {
             let origins = Vec::from_iter(all.iter().map(|it| Origin::new(space, &it.0, &it.1)));
             let mut codes = Codes::new(space).unwrap();
             origins[1..].iter().for_each(|origin| codes.push(origin));
-            let bounds = codes.bounds(&origins[0], &PausingMeter::never(&Meter::unlimited()));
-            bounds.unwrap().visit_up_to(f32::INFINITY, |at, bound, _| {
+            let (query, meter) = (codes.query(&origins[0]).unwrap(), &PausingMeter::never(&meter));
+            let mut bounds = codes.bounds(&query, meter);
+            codes.refine(&query, &mut bounds, limit, meter);
+            bounds.visit_up_to(f32::INFINITY, |at, bound, _| {
                 let ((upper, lower), square) = (&all[at + 1], origins[at + 1].square);
                 let distance =
                     origins[0].distance(Stored { upper, lower, square }, &mut Vec::new());
                 let lengths = length(space, &origins[0]) * length(space, &origins[at + 1]);
-                let slack = 10.0 * lengths / (dimensions as f32).sqrt();
+                let slack = slack * lengths / (dimensions as f32).sqrt();
                 above += usize::from(bound > distance as f32);
                 far_below += usize::from(bound < distance as f32 - slack);
                 count += 1;
             });
         }
-        assert!(count == 3600 && above < count / 25 && far_below == 0, "{above} {far_below}");
+        assert_eq!(count, 3600);
+        (above, far_below)
+    }
+
+    #[test]
+    fn a_bound_is_rarely_above_the_distance() {
+        let (above, far_below) = count_bad_bounds(f32::NEG_INFINITY, 10.0);
+        assert!(above < 3600 / 25 && far_below == 0, "{above} {far_below}");
+    }
+
+    #[test]
+    fn a_fine_bound_is_closer_and_even_more_rarely_above_the_distance() {
+        let (above, far_below) = count_bad_bounds(f32::INFINITY, 2.5);
+        assert!(above < 3600 / 200 && far_below == 0, "{above} {far_below}");
     }
 
     #[test]

@@ -7,6 +7,7 @@
 pub(crate) mod bounds;
 pub(crate) mod codes;
 pub(crate) mod extract;
+mod fine_codes;
 pub(crate) mod forward;
 pub(crate) mod full_text;
 pub(crate) mod insertion;

@@ -2,7 +2,8 @@
 //!
 //! A search of many vectors measures the distance of those with the least [`Bounds`], and then of all whose bound is
 //! within the distance of the farthest result. Equal bounds are treated alike, so the order of the vectors does not
-//! matter. Bounds from the codes make it approximate. Those from the upper halves of the vectors keep it exact.
+//! matter. Bounds from the codes make it approximate, and are refined before the second step. Those from the upper
+//! halves of the vectors keep it exact.
 
 use super::evaluate::{Evaluator, Match, Within, sorted_set};
 use crate::{
@@ -32,6 +33,14 @@ pub(super) struct Nearest<'a> {
     pub(super) exact_max: usize,
 }
 
+/// What the vectors with the least bounds have shown.
+enum Round {
+    /// No other bound is within the distance of these results.
+    Complete(Vec<(Match, f64)>),
+    /// The results are within this distance.
+    Within(f32),
+}
+
 impl Nearest<'_> {
     /// Returns the nearest matches with their distances, in order.
     pub(super) fn find(&self, within: Within<'_>) -> Result<Vec<(Match, f64)>> {
@@ -54,9 +63,16 @@ impl Nearest<'_> {
         meter.allocate_each(len, 3 * size_of::<f32>())?;
         if let Some((codes, candidates)) =
             self.vectors.codes.as_ref().zip(candidates(self.clause.ef_runtime))
-            && let Some(bounds) = codes.bounds(origin, meter)
+            && let Some(query) = codes.query(origin)
         {
-            return self.by_bounds(&bounds, candidates);
+            let mut bounds = codes.bounds(&query, meter);
+            return match self.first_round(&bounds, candidates)? {
+                Round::Complete(nearest) => Ok(nearest),
+                Round::Within(farthest) => {
+                    codes.refine(&query, &mut bounds, farthest, meter);
+                    self.by_bounds(&bounds, candidates)
+                }
+            };
         }
         if let Some(candidates) = candidates(0).filter(|_| estimate > len / 2)
             && let Some(bounds) = self.vectors.lower_bounds(origin, meter)
@@ -66,17 +82,25 @@ impl Nearest<'_> {
         self.exact(None)
     }
 
-    fn by_bounds(&self, bounds: &Bounds, mut candidates: usize) -> Result<Vec<(Match, f64)>> {
+    fn by_bounds(&self, bounds: &Bounds, candidates: usize) -> Result<Vec<(Match, f64)>> {
+        match self.first_round(bounds, candidates)? {
+            Round::Complete(nearest) => Ok(nearest),
+            Round::Within(farthest) => self.up_to(bounds, farthest),
+        }
+    }
+
+    /// Measures the vectors with the least bounds, and more of them until enough match.
+    fn first_round(&self, bounds: &Bounds, mut candidates: usize) -> Result<Round> {
         while candidates < self.vectors.len() {
             let limit = bounds.nth_least(candidates);
             let nearest = self.up_to(bounds, limit)?;
             match nearest.get(self.count - 1).map(|(_, distance)| *distance as f32) {
-                Some(farthest) if farthest <= limit => return Ok(nearest),
-                Some(farthest) => return self.up_to(bounds, farthest),
+                Some(farthest) if farthest <= limit => return Ok(Round::Complete(nearest)),
+                Some(farthest) => return Ok(Round::Within(farthest)),
                 None => candidates *= WIDENING,
             }
         }
-        self.exact(None)
+        self.exact(None).map(Round::Complete)
     }
 
     /// Searches the documents that have a vector whose bound is at most `limit`.
