@@ -3,7 +3,7 @@
 use super::{Call, CallStats, DENIALS_MAX, budget};
 use crate::{
     acl::{Context, Denial, User},
-    command::{CommandError, CommandSet, Spec, draining, op::Answer},
+    command::{CommandError, CommandSet, Spec, draining},
 };
 use base::{proto::Args, rng::Rng, time::Stopwatch};
 
@@ -12,12 +12,10 @@ const KEY_STEPS: usize = 32;
 /// Maximum number of bytes of a command name that an error quotes.
 const SHOWN_MAX: usize = 256;
 
-pub(super) type CallResult = Result<Answer<'static>, String>;
-
 /// Executes the commands that a script calls.
 pub trait Commands {
-    /// Executes a command that the user is already known to be allowed to call. If `is_resp3` is true, the reply is an
-    /// [`Answer::Written`] in RESP3.
+    /// Executes a command that the user is already known to be allowed to call. Returns its reply in RESP2, or
+    /// with `is_resp3` in RESP3.
     ///
     /// # Errors
     /// The error reply, without its leading `-`.
@@ -26,7 +24,7 @@ pub trait Commands {
         called: &'static Spec,
         request: Args<'_>,
         is_resp3: bool,
-    ) -> Result<Answer<'static>, String>;
+    ) -> Result<&[u8], String>;
     /// Returns the number of the selected database.
     fn db_number(&self) -> u8;
     fn has_written(&self) -> bool;
@@ -39,7 +37,7 @@ pub trait Commands {
 
 /// What the libraries need of the script's [`Session`], without its lifetime.
 pub(super) trait Host {
-    fn call(&mut self, request: Args<'_>) -> CallResult;
+    fn call(&mut self, request: Args<'_>) -> Result<&[u8], String>;
     /// Whether the user's rules allow a request.
     fn permits(&self, called: &Spec, request: Args<'_>) -> bool;
     fn random_bits(&mut self) -> u64;
@@ -65,7 +63,7 @@ pub(super) struct Session<'a> {
 }
 
 impl Host for Session<'_> {
-    fn call(&mut self, request: Args<'_>) -> CallResult {
+    fn call(&mut self, request: Args<'_>) -> Result<&[u8], String> {
         let called = self.disabled.find(request).map_err(|error| match error {
             CommandError::Arity { .. } => {
                 "ERR Wrong number of args calling Redis command from script".to_owned()

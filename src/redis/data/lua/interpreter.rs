@@ -17,7 +17,7 @@ use super::{
     call::{Call, Code},
     commands::{Host, Session},
     library,
-    native::{self, SANDBOX, VALUE_STEPS},
+    native::{self, SANDBOX},
     registration::{self, Header, Registered},
     reply,
     source::{self, Flags},
@@ -342,12 +342,7 @@ impl Interpreter {
     fn list(&self, words: Args<'_>) -> mlua::Result<Table> {
         let list = self.lua.create_table_with_capacity(words.len(), 0)?;
         for (index, word) in (1..).zip(words.iter()) {
-            budget::add(VALUE_STEPS + budget::steps_of(word.len()));
-            match str::from_utf8(word) {
-                // Passing a `&str` uses no `mlua` handle.
-                Ok(text) => list.raw_seti(index, text)?,
-                Err(_) => list.raw_seti(index, LuaString::wrap(word))?,
-            }
+            native::set_string(&self.lua, &list, index, word)?;
             // Check the budget regularly, because strings with the same hash take long to intern.
             if index % 64 == 0 {
                 budget::check(&self.lua)?;

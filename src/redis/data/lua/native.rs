@@ -16,6 +16,8 @@ const RAISED: &str = "raised";
 const CALL_STEPS: usize = 24;
 /// Number of steps charged for a value that is passed between Lua and Rust.
 pub(super) const VALUE_STEPS: usize = 8;
+/// Checking more bytes than this for UTF-8 takes longer than making a handle.
+const CHECKED_SIZE_MAX: usize = 512;
 
 /// An error that is not a plain message.
 #[derive(Debug)]
@@ -217,9 +219,30 @@ pub(super) fn string(lua: &Lua, bytes: &[u8]) -> Result<Value> {
     lua.create_string(bytes).map(Value::String)
 }
 
+/// Puts a string into a list.
+#[inline]
+pub(super) fn set_string(lua: &Lua, list: &Table, index: usize, bytes: &[u8]) -> Result<()> {
+    budget::charge(lua, VALUE_STEPS + budget::steps_of(bytes.len()))?;
+    match as_str(bytes) {
+        Some(text) => list.raw_seti(index, text),
+        None => list.raw_seti(index, LuaString::wrap(bytes)),
+    }
+}
+
+/// Returns short UTF-8 as a `str`, which is the only string that `mlua` passes to Lua without making a handle for it.
+#[inline]
+pub(super) fn as_str(bytes: &[u8]) -> Option<&str> {
+    (bytes.len() <= CHECKED_SIZE_MAX).then(|| str::from_utf8(bytes).ok())?
+}
+
 /// Returns a table with one string field, such as `{ok = 'OK'}`.
 pub(super) fn wrapped(lua: &Lua, field: &str, text: &[u8]) -> Result<Value> {
-    lua.create_table_from([(field, string(lua, text)?)]).map(Value::Table)
+    budget::charge(lua, VALUE_STEPS + budget::steps_of(text.len()))?;
+    match as_str(text) {
+        Some(text) => lua.create_table_from([(field, text)]),
+        None => lua.create_table_from([(field, LuaString::wrap(text))]),
+    }
+    .map(Value::Table)
 }
 
 /// Returns the number of entries of a table, and its highest key if all keys are positive integers.

@@ -26,7 +26,7 @@ use crate::{
 };
 use base::{
     buffer::OutBuf,
-    meter::{Exceeded, Meter},
+    meter::Exceeded,
     probe::{Mutant, planted},
     proto::{Args, Style, integer, reply::ReplyWriter},
     rng::Rng,
@@ -39,12 +39,12 @@ const OTHER_SLOT: &str = "CROSSSLOT with several shards, a script can use only k
 const ALL_SHARDS: &str = "CROSSSLOT with several shards, a script can't list or count all keys; on the cluster port it \
     gets those of one shard";
 
-/// The bytes that a value takes besides its text, on its way from a reply or a request into a table of Lua.
+/// The bytes that a value takes besides its text, on its way from a request into a table of Lua.
 const MEMORY_PER_VALUE: usize = 128;
 /// The bytes that the statistics keep for each command of a script until the turn ends.
 const MEMORY_PER_CALL: usize = 32;
-/// A reply is copied once when it is parsed, and again for the interpreter. Its buffer doubles its capacity.
-const COPIES_OF_REPLY: usize = 4;
+/// A reply is copied for the interpreter, and its buffer doubles its capacity.
+const COPIES_OF_REPLY: usize = 3;
 
 /// Runs EVAL, FCALL or a related command. A script that fails is undone. `changes` is the offset in the log entry at
 /// which the request's changes start. Returns whether those changes have exceeded their size limit.
@@ -172,31 +172,23 @@ impl ScriptCalls<'_, '_> {
         Ok(())
     }
 
-    /// Runs a command, and parses its reply.
+    /// Runs a command, and leaves its reply in `out`.
     fn execute(
         &mut self,
         (called, function): (&Spec, Function),
         request: Args<'_>,
         is_resp3: bool,
-    ) -> Result<Answer<'static>, String> {
+    ) -> Result<(), String> {
         self.out.clear();
         let style = if is_resp3 { Style::Resp3 } else { Style::Resp };
         let reply = &mut ReplyWriter::new(&mut self.out, style);
         metering::call_nested(self.tx, (called, function), request, reply)
             .map_err(|error| error.to_string())?;
-        let meter = &self.tx.meter;
-        let size = meter.size();
-        meter.allocate_each(self.out.len(), COPIES_OF_REPLY).map_err(|error| error.to_string())?;
-        let answer = if is_resp3 && !self.out.pending().starts_with(b"-") {
-            Some(Answer::Written(self.out.pending().to_vec().into()))
-        } else {
-            parse_metered(&mut self.out.pending(), meter)
-        };
-        meter.release_to(size);
-        match answer {
-            Some(Answer::Error(error)) => Err(error.into_owned()),
-            Some(answer) => Ok(answer),
-            None => Err(format!("ERR a script can't read the reply of '{}'", called.name)),
+        let copies = self.out.len().saturating_mul(COPIES_OF_REPLY);
+        self.tx.meter.check_size(copies).map_err(|error| error.to_string())?;
+        match self.out.pending() {
+            [b'-', error @ .., b'\r', b'\n'] => Err(String::from_utf8_lossy(error).into_owned()),
+            _ => Ok(()),
         }
     }
 }
@@ -211,7 +203,7 @@ impl Commands for ScriptCalls<'_, '_> {
         called: &'static Spec,
         request: Args<'_>,
         is_resp3: bool,
-    ) -> Result<Answer<'static>, String> {
+    ) -> Result<&[u8], String> {
         let function = match called.run {
             Run::Function(function) | Run::Inside(function)
                 if called.is_nestable() && !called.is("noscript") =>
@@ -251,7 +243,7 @@ impl Commands for ScriptCalls<'_, '_> {
         // The work of a script's commands is charged as script steps instead of to the `Tx`.
         let done = std::mem::replace(&mut tx.outcome.work, work).since(work);
         lua::charge(done.keys, done.bytes + self.out.len(), tx.meter.size_left())?;
-        outcome
+        outcome.map(|()| self.out.pending())
     }
 
     fn db_number(&self) -> u8 {
@@ -278,10 +270,6 @@ impl Commands for ScriptCalls<'_, '_> {
 
 /// Parses and consumes one RESP2 reply at the front of `bytes`. The null of RESP3 is accepted too.
 pub fn parse_reply(bytes: &mut &[u8]) -> Option<Answer<'static>> {
-    parse_metered(bytes, &Meter::unlimited())
-}
-
-fn parse_metered(bytes: &mut &[u8], meter: &Meter) -> Option<Answer<'static>> {
     let end = memchr::memchr(b'\r', bytes)?;
     let ((sigil, line), rest) = (bytes.get(..end)?.split_first()?, bytes.get(end + 2..)?);
     *bytes = rest;
@@ -297,8 +285,7 @@ fn parse_metered(bytes: &mut &[u8], meter: &Meter) -> Option<Answer<'static>> {
             Answer::Bulk(rest[..size].to_vec().into())
         }
         (b'*', Some(Ok(count))) => {
-            meter.allocate_each(count, MEMORY_PER_VALUE).ok()?;
-            Answer::List((0..count).map(|_| parse_metered(bytes, meter)).collect::<Option<_>>()?)
+            Answer::List((0..count).map(|_| parse_reply(bytes)).collect::<Option<_>>()?)
         }
         _ => return None,
     })

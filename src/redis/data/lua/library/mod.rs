@@ -16,7 +16,7 @@ mod json_parser;
 mod msgpack;
 mod pattern;
 mod redis;
-mod resp3;
+mod resp;
 mod strings;
 mod structs;
 

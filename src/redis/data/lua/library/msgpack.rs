@@ -1,6 +1,6 @@
 //! `cmsgpack`: converts Lua values to and from MessagePack.
 
-use mlua::{Error, Lua, MultiValue, Result, Table, Value};
+use mlua::{Error, IntoLua, Lua, MultiValue, Result, Table, Value};
 use rmp::{Marker, encode};
 
 use super::{NESTING_MAX, RESULTS_MAX};
@@ -141,12 +141,40 @@ impl<'a> Reader<'a> {
         }
         let table = self.lua.create_table()?;
         for index in 1..=count {
-            match if is_map { self.value(depth)? } else { Value::Number(index as f64) } {
-                Value::Nil => return fail("table index is nil"),
-                Value::Number(key) if key.is_nan() => return fail("table index is NaN"),
-                key => table.raw_set(key, self.value(depth)?)?,
+            if !is_map {
+                self.set(&table, index, depth)?;
+            } else if let Some(key) = self.take_str()? {
+                self.set(&table, key, depth)?;
+            } else {
+                match self.value(depth)? {
+                    Value::Nil => return fail("table index is nil"),
+                    Value::Number(key) if key.is_nan() => return fail("table index is NaN"),
+                    key => self.set(&table, key, depth)?,
+                }
             }
         }
         Ok(Value::Table(table))
+    }
+
+    /// Reads a value into a table.
+    fn set(&mut self, table: &Table, key: impl IntoLua, depth: usize) -> Result<()> {
+        match self.take_str()? {
+            Some(text) => table.raw_set(key, text),
+            None => table.raw_set(key, self.value(depth)?),
+        }
+    }
+
+    /// Consumes the next value if it is a short string that [needs no handle](native::as_str).
+    #[inline]
+    fn take_str(&mut self) -> Result<Option<&'a str>> {
+        if let Some((marker, rest)) = self.rest.split_first()
+            && let Marker::FixStr(size) = Marker::from_u8(*marker)
+            && let Some((text, rest)) = rest.split_at_checked(size.into())
+            && let Some(text) = native::as_str(text)
+        {
+            self.rest = rest;
+            return budget::charge(self.lua, 2 * VALUE_STEPS).map(|()| Some(text));
+        }
+        Ok(None)
     }
 }

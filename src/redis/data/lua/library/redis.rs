@@ -1,12 +1,12 @@
-//! The `redis` library: calls commands, and converts their replies to Lua values.
+//! The `redis` library: commands, and what else a script can ask of the server.
 
 use std::cell::RefCell;
 
-use mlua::{Lua, Result, Value, Variadic};
+use mlua::{Lua, MultiValue, Result, Value};
 
-use super::{HOST, resp3};
+use super::{HOST, resp};
 use crate::{
-    command::{CommandError, Spec, about::REDIS_VERSION, op::Answer, script},
+    command::{CommandError, Spec, about::REDIS_VERSION, script},
     lua::{
         budget,
         native::{Arguments, Library, VALUE_STEPS, error_reply, wrapped},
@@ -21,6 +21,8 @@ const COMMAND_STEPS: usize = 32;
 const LOG_STEPS: usize = 5000;
 /// Lines of `redis.log` are truncated to this many bytes.
 const LOG_LINE_MAX: usize = 1024;
+/// The buffer for a request keeps this many bytes anyway, so they need no room in the script's memory.
+const UNCHECKED_SIZE_MAX: usize = 1024;
 /// The version of Valkey that scripts are told. Code that comes from Valkey reads it to choose its commands.
 const VALKEY_VERSION: &str = "9.1.0";
 const WRONG_ARGUMENTS: &[u8] = b"ERR wrong number or type of arguments";
@@ -32,7 +34,7 @@ thread_local! {
 pub(super) fn install(redis: &Library<'_>) -> Result<()> {
     let Library { lua, table } = redis;
     for (name, raises) in [("call", true), ("pcall", false)] {
-        let call = move |lua: &Lua, words: Variadic<Value>| call(lua, &words, raises);
+        let call = move |lua: &Lua, words: MultiValue| call(lua, &words, raises);
         table.raw_set(name, lua.create_function(call)?)?;
     }
     redis.add("acl_check_cmd", check_permission)?;
@@ -78,14 +80,16 @@ pub(super) fn install(redis: &Library<'_>) -> Result<()> {
     table.raw_set("SERVER_NAME", "valkey")
 }
 
-fn call(lua: &Lua, words: &[Value], raises: bool) -> Result<Value> {
+fn call(lua: &Lua, words: &MultiValue, raises: bool) -> Result<Value> {
     budget::add(COMMAND_STEPS);
     budget::measure(lua);
-    let answer = with_request(words.iter(), |request| HOST.with(|host| host.call(request)));
-    budget::unlimited(lua, || match answer {
-        Ok(answer) => value(lua, &answer),
-        Err(error) if raises => Err(error_reply(error)),
-        Err(error) => wrapped(lua, "err", error.as_bytes()),
+    HOST.with(|host| {
+        let reply = with_request(words.iter(), |request| host.call(request));
+        budget::unlimited(lua, || match reply {
+            Ok(mut reply) => resp::take(lua, &mut reply),
+            Err(error) if raises => Err(error_reply(error)),
+            Err(error) => wrapped(lua, "err", error.as_bytes()),
+        })
     })
 }
 
@@ -98,6 +102,7 @@ fn with_request<'v, T>(
     }
     REQUEST.with_borrow_mut(|request| {
         request.clear();
+        let mut steps = 0;
         for word in words {
             let size = match word {
                 Value::String(text) => request.push(&text.as_bytes()),
@@ -111,32 +116,15 @@ fn with_request<'v, T>(
                 Value::Number(number) => request.push(decimal(*number + 0.0).as_bytes()),
                 _ => Err("ERR Lua redis lib command arguments must be strings or integers")?,
             };
-            budget::reserve(size).map_err(|error| error.to_string())?;
+            if size > UNCHECKED_SIZE_MAX {
+                budget::reserve(size).map_err(|error| error.to_string())?;
+            }
+            steps = budget::steps_of(size);
         }
         let args = request.pushed();
-        budget::add(args.iter().map(|word| VALUE_STEPS + budget::steps_of(word.len())).sum());
+        budget::add(steps + VALUE_STEPS * args.len());
         then(args)
     })
-}
-
-fn value(lua: &Lua, answer: &Answer<'_>) -> Result<Value> {
-    match answer {
-        Answer::Bulk(bytes) => lua.create_string(bytes).map(Value::String),
-        Answer::Written(bytes) => resp3::take(lua, &mut &**bytes),
-        Answer::Error(error) => wrapped(lua, "err", error.as_bytes()),
-        Answer::Integer(number) => Ok(Value::Number(*number as f64)),
-        Answer::List(answers) => {
-            let list = lua.create_table_with_capacity(answers.len(), 0)?;
-            for (index, answer) in (1..).zip(answers) {
-                budget::charge(lua, VALUE_STEPS)?;
-                list.raw_seti(index, value(lua, answer)?)?;
-            }
-            Ok(Value::Table(list))
-        }
-        Answer::Nil | Answer::NotSet => Ok(Value::Boolean(false)),
-        Answer::Ok => lua.create_table_from([("ok", "OK")]).map(Value::Table),
-        Answer::Status(word) => wrapped(lua, "ok", word.as_bytes()),
-    }
 }
 
 fn check_permission(args: &Arguments<'_>) -> Result<bool> {
