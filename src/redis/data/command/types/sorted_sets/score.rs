@@ -12,6 +12,9 @@ const SIGN: u64 = 1 << 63;
 /// The magnitude up to which Redis writes all digits of an integral score.
 const WHOLE_MAX: f64 = (1_u64 << 62) as f64;
 
+/// Every number with this many digits fits an `i64`.
+const DIGITS_MAX: usize = 18;
+
 /// A score as it is stored.
 pub(super) type Score = [u8; SCORE_SIZE];
 /// A buffer that is large enough for the text of any score.
@@ -34,7 +37,12 @@ pub(super) const fn decode(score: Score) -> f64 {
 /// Parses the score that a request gives a member.
 #[inline]
 pub(super) fn parse(text: &[u8]) -> Option<f64> {
-    integer(text).map(|whole| whole as f64).or_else(|| float(text))
+    let (sign, digits) = text.strip_prefix(b"-").map_or((1.0, text), |digits| (-1.0, digits));
+    if (1..=DIGITS_MAX).contains(&digits.len()) && digits.iter().all(u8::is_ascii_digit) {
+        let whole = digits.iter().fold(0, |whole, digit| 10 * whole + i64::from(digit - b'0'));
+        return Some(sign * whole as f64);
+    }
+    float(text)
 }
 
 /// Calls `show` with the shortest text that parses back to `score`.
