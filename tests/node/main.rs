@@ -89,5 +89,6 @@ mod standby_stream;
 mod stuck_disk;
 mod three;
 mod tracking;
+mod unlogged;
 mod waiting;
 mod zones;

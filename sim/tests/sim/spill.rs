@@ -41,6 +41,7 @@ fn the_bugs_of_the_store_are_found() {
             (Mutant::SpillCountsAsChange, ""),
             (Mutant::LoadsWithoutSpilling, "hot bytes"),
             (Mutant::UndoForgetsPage, ""),
+            (Mutant::PipelineReadsAreFree, "has waited"),
             (Mutant::IgnoresPageChecksum, "goes on after it has read a bad page"),
             (Mutant::DropsUnwrittenPage, "without a fault"),
         ],

@@ -14,6 +14,12 @@ named! {
         ReadsWithoutIndex => "reads_without_index",
         /// L6: a leader executes forwarded requests again when they are resent on a new link.
         ForwardedTwice => "forwarded_twice",
+        /// L6: a leader answers a forwarded write that changes nothing before it is confirmed.
+        UnloggedUnconfirmed => "unlogged_unconfirmed",
+        /// L6: a leader answers a forwarded write that changes nothing before what it has seen is committed.
+        UnloggedUncommitted => "unlogged_uncommitted",
+        /// L6: a follower is not told that a reply which is not in the log may have been lost.
+        ForgetsUnlogged => "forgets_unlogged",
         /// L6: a node mistakes the replies to requests of its earlier incarnation for its own.
         TakesEarlierReplies => "takes_earlier_replies",
         /// L7: requests are run again as soon as there is a later term.
@@ -352,6 +358,8 @@ named! {
         ReaderIsUnmetered => "reader_is_unmetered",
         /// D7: the time that a turn has waited for the scratch file does not end it.
         ReadsAreFree => "reads_are_free",
+        /// D7: a pipeline goes on however long it has waited for the scratch file.
+        PipelineReadsAreFree => "pipeline_reads_are_free",
         /// D8: a node that reads its scratch file for long sends no keepalives.
         ReadingLooksBlocked => "reading_looks_blocked",
         /// D9: a node accepts data that only its own `max-spill` has room for.

@@ -34,4 +34,5 @@ pub enum NoteKind {
     IndexDrop = 47,
     TermStarts = 48,
     HeaderDigest = 49,
+    Unlogged = 50,
 }

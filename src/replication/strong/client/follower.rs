@@ -3,6 +3,7 @@
 use smallvec::SmallVec;
 
 use super::{
+    attempts::retry,
     leased::LeasedReads,
     reads::{read_at_follower, repeat_reads},
     session::{Attempt, Class, Session},
@@ -15,6 +16,7 @@ use crate::{
 use base::{
     limits::RequestLimits,
     probe::{Hook, Mutant, planted, reached},
+    time::Instant,
 };
 use data::{
     lua,
@@ -84,6 +86,9 @@ impl FollowerReads {
         log.apply(turn.tables, |tables, at, note| {
             let before = std::mem::replace(&mut version, tables.version());
             logged_replies.on_note(now, at.index, &note);
+            if let Note::Unlogged(id) = note {
+                return retry_unlogged(sessions, (id.sender == own).then_some(id.number), now);
+            }
             if let Note::Begin { id, wall_ms } = note {
                 let is_own = id.sender == own
                     || (id.follower() == Some(me) && planted(Mutant::TakesEarlierReplies));
@@ -137,6 +142,19 @@ impl FollowerReads {
 
     pub(crate) const fn end_turn(&mut self) {
         self.repeated_size = 0;
+    }
+}
+
+/// Retries a forwarded batch that has changed nothing, if its replies have not arrived.
+#[cold]
+fn retry_unlogged(sessions: &mut Sessions, number: Option<u64>, now: Instant) {
+    if let Some(client) = number.and_then(|number| sessions.on_found_in_log(number, now))
+        && let Some(session) = sessions.get_mut(client)
+    {
+        // The leader has finished the batch, however long that took.
+        session.is_suspect = false;
+        retry(session);
+        sessions.update(client);
     }
 }
 

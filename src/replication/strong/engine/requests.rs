@@ -88,6 +88,7 @@ impl Engine {
         let log = &mut self.replicator.log;
         if let Some(leader) = &mut self.leader {
             self.expired += leader.expiry.run(turn, log, &mut leader.blocked.queues);
+            leader.reply_messages.maybe_log(log);
             leader.origins.answer_inquiries(log, &self.shard.logged_replies);
             self.wants_turn |= leader.move_slots(turn, log, &mut self.shard, has_requests);
         }
@@ -242,7 +243,7 @@ impl Engine {
 
     /// Returns the bytes of the replies that wait for a commit or a confirmation.
     pub fn replies_size(&self) -> usize {
-        let for_followers = self.leader.as_ref().map_or(0, |leader| leader.inbox.replies_size());
+        let for_followers = self.leader.as_ref().map_or(0, |leader| leader.reply_messages.size());
         self.sessions.replies_size() + for_followers
     }
 

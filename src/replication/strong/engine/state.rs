@@ -253,7 +253,7 @@ impl Engine {
     fn send_messages(&mut self, turn: &mut Turn<'_>) {
         self.replicator.send_messages();
         while let Some(leader) = &mut self.leader
-            && let Some((to, message)) = leader.inbox.poll_reply(self.replicator.log.raft.commit())
+            && let Some((to, message)) = leader.reply_messages.poll(&self.replicator.log.raft)
         {
             self.replicator.post.send_encoded(to, false, |out| *out = message);
         }

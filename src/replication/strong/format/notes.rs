@@ -9,6 +9,7 @@
 //!   timing  the execution time of each request: see [`data::tx::Timing`]
 //!   served  nothing: the changes since the last note are those of unblocked commands
 //!   end     hits u32, misses u32
+//!   unlogged  member u16, incarnation u64, number u64: that batch has changed nothing, and is not in the log
 //!   import  the next slot u32, the base of versions u64: see [`crate::upgrade`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`crate::digests`]
 //!   header digest  the same, without the values
@@ -48,6 +49,7 @@ const STANDBY: u8 = NoteKind::Standby as u8;
 const TERM_STARTS: u8 = NoteKind::TermStarts as u8;
 const TIMING: u8 = NoteKind::Timing as u8;
 const TIME: u8 = NoteKind::Time as u8;
+const UNLOGGED: u8 = NoteKind::Unlogged as u8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Note<'a> {
@@ -64,6 +66,7 @@ pub(crate) enum Note<'a> {
     TermStarts(&'a [u8]),
     Timing(&'a [u8]),
     Time { ms: u64 },
+    Unlogged(RequestId),
 }
 
 /// Returns the time in `change`, if that is a time note.
@@ -105,6 +108,11 @@ impl<'a> Note<'a> {
                 Body::of(&mut bytes).node(member).u64(incarnation).u64(number);
                 Change::encode_note(SUBSCRIPTIONS, &[&bytes], changes);
             }
+            Self::Unlogged(id) => {
+                let (member, incarnation, number) = id.to_fields();
+                Body::of(&mut bytes).node(member).u64(incarnation).u64(number);
+                Change::encode_note(UNLOGGED, &[&bytes], changes);
+            }
             Self::Reply(reply) => Change::encode_note(REPLY, &[reply], changes),
             Self::TermStarts(starts) => Change::encode_note(TERM_STARTS, &[starts], changes),
             Self::Timing(times) => Change::encode_note(TIMING, &[times], changes),
@@ -134,6 +142,9 @@ impl<'a> Note<'a> {
                 incarnation: fields.u64()?,
                 number: fields.u64()?,
             },
+            UNLOGGED => {
+                Self::Unlogged(RequestId::from_fields(fields.node()?, fields.u64()?, fields.u64()?))
+            }
             REPLY => Self::Reply(fields.rest()?),
             READS => Self::Reads(fields.u32().unwrap_or(1)),
             TERM_STARTS => Self::TermStarts(fields.rest()?),

@@ -1,5 +1,4 @@
-//! A leader's queues for other nodes: the batches that wait to be run, and the replies that wait for their
-//! commit.
+//! The batches of other nodes that wait for a leader to run them.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -16,7 +15,6 @@ use base::{
     record::NodeId,
 };
 use data::{acl::User, store::strong::Tables, tx::Requests};
-use raft::Index;
 
 /// Maximum bytes of queued requests: four of the largest. Nodes stop reading from their clients long before that.
 /// Beyond it, a follower's link is closed and a node of another shard is refused, so that both resend their requests.
@@ -24,7 +22,7 @@ const SIZE_MAX: usize = 4 << 30;
 /// Maximum number of users whose parsed permissions are cached.
 const USERS_MAX: usize = 16;
 
-/// The forwarded requests and pending replies of one term.
+/// The forwarded requests of one term.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Inbox {
     waiting: VecDeque<Job>,
@@ -33,9 +31,6 @@ pub(crate) struct Inbox {
     size: usize,
     /// For each member, the incarnation and number of the last batch that was accepted.
     taken: BTreeMap<NodeId, (u64, u64)>,
-    /// Encoded reply messages for lagging members: the entry that must be committed first, the receiver, and the
-    /// message.
-    replies: VecDeque<(Index, NodeId, Vec<u8>)>,
     users: VecDeque<(Box<[u8]>, Arc<User>)>,
 }
 
@@ -49,10 +44,6 @@ impl Inbox {
 
     pub(crate) const fn size(&self) -> usize {
         self.size
-    }
-
-    pub(crate) fn replies_size(&self) -> usize {
-        self.replies.iter().map(|(.., message)| message.len()).sum()
     }
 
     pub(crate) const fn is_full(&self) -> bool {
@@ -130,16 +121,6 @@ impl Inbox {
 
     pub(crate) fn pop(&mut self) -> Option<Job> {
         self.waiting.pop_front().inspect(|job| self.size -= size_of_job(job))
-    }
-
-    pub(crate) fn reply_after(&mut self, index: Index, to: NodeId, message: Vec<u8>) {
-        self.replies.push_back((index, to, message));
-    }
-
-    /// Returns the next reply message whose entry is committed, with its receiver.
-    pub(crate) fn poll_reply(&mut self, commit: Index) -> Option<(NodeId, Vec<u8>)> {
-        let (_, to, message) = self.replies.pop_front_if(|(index, ..)| *index <= commit)?;
-        Some((to, message))
     }
 
     fn user(&mut self, permissions: &[u8]) -> Option<Arc<User>> {

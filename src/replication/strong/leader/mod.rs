@@ -6,6 +6,7 @@
 //! | `runner`, `writer`, `shard_view` | nothing: they borrow it, for batches, other changes, and other shards |
 //! | `job`, `inbox` | a batch of requests from any client; the batches of other nodes that wait to be run |
 //! | `reply_path` | how the replies to a batch get back to its client |
+//! | `reply_messages` | the replies that go to followers in messages |
 //! | `blocked` | the commands that are blocked on a key |
 //! | `origins` | the responses that are owed to origin nodes |
 //! | `slow_commands` | the slow commands of other nodes, for this node's slow log |
@@ -21,6 +22,7 @@ mod inbox;
 pub(crate) mod job;
 mod moves;
 pub(crate) mod origins;
+mod reply_messages;
 pub(crate) mod reply_path;
 pub(crate) mod runner;
 pub(crate) mod shard_view;

@@ -3,7 +3,8 @@
 //! | client at | the entry gets | the replies are sent |
 //! |---|---|---|
 //! | the leader | no replies | from the client's session |
-//! | a follower | each short reply, even if nothing changes (L6) | in the log; also in a message if the follower lags |
+//! | a follower | each short reply (L6) | in the log; also in a message if the follower lags |
+//! | a follower, for writes that change nothing | nothing, unless it has other batches | in a message |
 //! | an origin node | the replies up to the last write (S4) | in a message |
 
 use std::ops::Range;
@@ -11,11 +12,13 @@ use std::ops::Range;
 use super::job::{Job, Source};
 use crate::{
     format::notes::Note,
+    replication::raft_log::RaftLog,
     request_id::{OriginId, RequestId, Sender},
 };
 use base::{limits::Limits, record::NodeId};
 use data::{
     messages::{Listening, Reader},
+    store::strong::Change,
     tx::{Options, Replies, Requests, Tx},
 };
 use net::LinkId;
@@ -180,6 +183,35 @@ impl ReplyPath {
             Self::Origin { .. } => {}
         }
         true
+    }
+
+    /// Returns the id of a follower's batch that has run, if it is not worth an entry: it has only writes to keys, they
+    /// have changed nothing, and nothing else is to be logged. `begin` is the range of its first note.
+    ///
+    /// Reads stay in the log, which orders their replies with the invalidations for clients that cache them.
+    #[inline]
+    pub(crate) fn unlogged(
+        &self,
+        job: &Job,
+        replies: &Replies,
+        log: &RaftLog,
+        begin: Range<usize>,
+    ) -> Option<RequestId> {
+        let Self::Follower { id, member, is_behind: false, .. } = *self else { return None };
+        let requests = job.remote_requests()?;
+        let is_reply = |change: Option<Change<'_>>| match change {
+            Some(Change::Note(note)) => matches!(Note::decode(note), Some(Note::Reply(_))),
+            _ => false,
+        };
+        let writes_keys = |at| requests.may_write(at) && !requests.called(at).keys.is_empty();
+        let is_unlogged = begin.start == 0
+            && log.know_unlogged.contains(member)
+            && Change::all(&log.entry[begin.end..]).all(is_reply)
+            && !replies.is_empty()
+            && replies.failures.is_empty()
+            && requests.context.reader.is_none()
+            && (0..replies.len()).all(writes_keys);
+        is_unlogged.then_some(id)
     }
 
     /// Logs that the changes since the last reply are those of unblocked commands. A follower would otherwise attribute

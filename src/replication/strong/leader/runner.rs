@@ -13,7 +13,6 @@ use crate::{
         sessions::Sessions,
     },
     feeds::Feeds,
-    message::{Message, encode_replies},
     post::Post,
     replication::raft_log::{ENTRY_SIZE_MAX, RaftLog},
     request_id::RequestId,
@@ -157,6 +156,13 @@ impl Runner<'_> {
         }
         let logged_size = self.log.entry.len() - begin.start;
         budget.add(&replies, logged_size);
+        if let Some(id) = path.unlogged(job, &replies, self.log, begin) {
+            self.log.entry.clear();
+            self.slow_commands.note(job, &replies);
+            replies.timing.ran_at = turn.now.mono;
+            self.leader.reply_messages.add_unlogged(id, &replies, &mut self.log.raft);
+            return None;
+        }
         self.return_replies(turn, job, path, replies, (logged_size == 0).then_some(saw));
         None
     }
@@ -268,11 +274,7 @@ impl Runner<'_> {
             ReplyPath::Follower { id, member, is_behind, .. } => {
                 self.log.awaiting.add(member);
                 if is_behind {
-                    let (_, incarnation, number) = id.to_fields();
-                    let mut message = Vec::new();
-                    Message::Replies { incarnation, number, replies: &[] }.encode(&mut message);
-                    encode_replies(&replies, &mut message);
-                    self.leader.inbox.reply_after(at.index, member, message);
+                    self.leader.reply_messages.add_logged(id, &replies, at.index);
                 } else {
                     self.log.reading_replies.add(member);
                 }

@@ -7,6 +7,7 @@ use super::{
     job::{Job, JobId, Source},
     moves::Moves,
     origins::{Due, Origins, Response},
+    reply_messages::ReplyMessages,
 };
 use crate::{
     client::{session::BlockState, sessions::Sessions},
@@ -33,6 +34,7 @@ use raft::Term;
 pub(crate) struct Leader {
     pub(crate) term: Term,
     pub(crate) inbox: Inbox,
+    pub(crate) reply_messages: ReplyMessages,
     pub(crate) blocked: BlockedClients,
     pub(crate) origins: Origins,
     pub(crate) expiry: Expiry,
@@ -51,6 +53,7 @@ impl Leader {
         Self {
             term,
             inbox: Inbox::default(),
+            reply_messages: ReplyMessages::default(),
             blocked: BlockedClients::default(),
             origins: Origins::default(),
             expiry: Expiry::default(),

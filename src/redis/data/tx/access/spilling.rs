@@ -55,7 +55,7 @@ pub(super) fn call<'r>(
 /// Ends a request whose commands were run by [`call`].
 pub(in crate::tx) fn end_request(tx: &mut Tx<'_>) {
     tx.tables.spilling.load_wanted(&mut tx.tables.keys);
-    if tx.outcome.waited_nanos > TURN_WAIT_NANOS {
+    if tx.outcome.waited_nanos > TURN_WAIT_NANOS && !planted(Mutant::PipelineReadsAreFree) {
         tx.outcome.end_turn();
     }
 }

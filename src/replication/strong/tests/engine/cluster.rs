@@ -7,6 +7,7 @@ use base::{
     limits::{Limits, RequestLimits, Timing},
     members::Members,
     proto::{Stored, Style},
+    protocol::Protocol,
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis, Now},
@@ -270,7 +271,7 @@ impl Cluster {
             let (id, is_up) = (NodeId(other as u16), self.is_up(at, other));
             let engine = &mut self.members[at].engine;
             if is_up && !engine.replicator.connected().contains(id) {
-                engine.handle_connected(id);
+                engine.handle_connected(id, Some(Protocol(22)));
             }
         }
     }
