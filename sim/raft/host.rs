@@ -172,7 +172,7 @@ impl Host {
         let term = self.raft.leads().filter(|_| self.raft.is_serving()).ok_or("no leader")?;
         let awaited =
             if self.raft.may_trail_followers() { self.raft.last().index } else { Index(0) };
-        let state = ReadState::Listing { term, round: self.raft.confirm(), awaited };
+        let state = ReadState::Listing { term, round: self.raft.confirm(None), awaited };
         self.reads.push(Read { index_min: checker.commit(), state });
         Ok(())
     }
@@ -303,7 +303,7 @@ impl Host {
                 }
                 (_, Some(term)) => ReadState::Held {
                     term,
-                    round: self.raft.confirm(),
+                    round: self.raft.confirm(None),
                     saw: self.raft.last().index,
                 },
                 (_, None) => ReadState::Asked(self.raft.ask()),

@@ -34,10 +34,9 @@ fn a_script_that_hides_a_command_without_keys_runs_at_the_leader() {
     let script = "EVAL \"redis.call('get', KEYS[1]) return #redis['call']('time')\" 1 k";
     let mut three = Three::new();
     assert_eq!(three.ask(1, &format!("SET k 1\r\n{script}")), "+OK :2");
-    // The leader's reply reaches a follower through the log.
-    (0..3).for_each(|node| three.cluster.stall_disk(node, true));
-    let client = three.wait(1, script);
-    assert_eq!(three.heard(client, 100), "");
-    (0..3).for_each(|node| three.cluster.stall_disk(node, false));
-    assert_eq!(three.heard(client, 100), ":2");
+    assert_eq!(three.ask(1, script), ":2");
+    // A script's commands are counted where it runs.
+    let counts = [0, 1].map(|node| three.ask(node, "INFO commandstats"));
+    assert!(counts[0].contains("cmdstat_time:calls=2,"), "{}", counts[0]);
+    assert!(!counts[1].contains("cmdstat_time"), "{}", counts[1]);
 }

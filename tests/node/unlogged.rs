@@ -1,6 +1,7 @@
 //! Writes at a follower that change nothing, such as those of idle workers, are answered without a log entry.
 
 use base::{probe::Mutant, protocol::Protocol, time::Millis};
+use harness::cluster::{Cluster, Setup};
 
 use crate::three::{Three, holds_but_not_with};
 
@@ -46,22 +47,18 @@ fn the_leader_forgets_the_batches_in_one_entry_for_a_thousand() {
 }
 
 #[test]
-fn the_reply_waits_for_a_majority() {
+fn a_leader_and_one_follower_of_five_nodes_give_no_reply() {
     holds_but_not_with(Mutant::UnloggedUnconfirmed, || {
-        let mut three = Three::new();
-        let ([leader, follower, other], client) =
-            (three.nodes, three.client(1, "SET lock 1", "+OK"));
-        three.cluster.stall(leader, other);
-        three.cluster.stall(leader, follower);
-        three.cluster.send(client, b"SETNX lock 2\r\n");
-        three.cluster.settle();
-        // The follower now hears the leader, but the leader hears nobody.
-        three.cluster.heal();
-        three.cluster.stall(follower, leader);
-        three.cluster.stall(other, leader);
-        let early = three.heard(client, 10);
-        three.cluster.heal();
-        early.is_empty() && three.heard(client, 10) == ":0"
+        let cluster = &mut Cluster::new(Setup { nodes: 5, ..Setup::default() });
+        cluster.advance(Millis(3000));
+        let leader = cluster.leader().expect("one was elected");
+        let client = cluster.connect((leader + 1) % 5);
+        assert_eq!(cluster.ask(client, b"SET lock 1\r\n"), b"+OK\r\n");
+        (2..5).for_each(|ahead| cluster.stall((leader + ahead) % 5, leader));
+        let early = cluster.ask(client, b"SETNX lock 2\r\n");
+        cluster.heal();
+        cluster.advance(Millis(200));
+        early.is_empty() && cluster.take_received(client) == b":0\r\n"
     });
 }
 

@@ -14,12 +14,6 @@ named! {
         ReadsWithoutIndex => "reads_without_index",
         /// L6: a leader executes forwarded requests again when they are resent on a new link.
         ForwardedTwice => "forwarded_twice",
-        /// L6: a leader answers a forwarded write that changes nothing before it is confirmed.
-        UnloggedUnconfirmed => "unlogged_unconfirmed",
-        /// L6: a leader answers a forwarded write that changes nothing before what it has seen is committed.
-        UnloggedUncommitted => "unlogged_uncommitted",
-        /// L6: a follower is not told that a reply which is not in the log may have been lost.
-        ForgetsUnlogged => "forgets_unlogged",
         /// L6: a node mistakes the replies to requests of its earlier incarnation for its own.
         TakesEarlierReplies => "takes_earlier_replies",
         /// L7: requests are run again as soon as there is a later term.
@@ -356,6 +350,12 @@ named! {
         SnapshotForgetsPage => "snapshot_forgets_page",
         /// D6: a command keeps all the pages that it has read, however many they are.
         ReaderIsUnmetered => "reader_is_unmetered",
+        /// L6: a leader answers a forwarded write that changes nothing before it is confirmed.
+        UnloggedUnconfirmed => "unlogged_unconfirmed",
+        /// L6: a leader answers a forwarded write that changes nothing before what it has seen is committed.
+        UnloggedUncommitted => "unlogged_uncommitted",
+        /// L6: a follower is not told that a reply which is not in the log may have been lost.
+        ForgetsUnlogged => "forgets_unlogged",
         /// D7: the time that a turn has waited for the scratch file does not end it.
         ReadsAreFree => "reads_are_free",
         /// D7: a pipeline goes on however long it has waited for the scratch file.

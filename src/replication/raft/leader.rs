@@ -712,6 +712,12 @@ impl Leader {
         tally
     }
 
+    /// Whether this leader and one incarnation of a follower are a majority. Another incarnation may have lost data.
+    pub(crate) fn is_quorum_with(&self, local: &Local, follower: (NodeId, u64)) -> bool {
+        let tally = self.tally(local, true, |peer| (peer.id, peer.incarnation) == follower);
+        self.is_quorum(local, tally)
+    }
+
     fn is_quorum(&self, local: &Local, tally: Tally) -> bool {
         local.voters.is_quorum(tally)
             || (self.is_disaster_recovery

@@ -597,7 +597,15 @@ impl Raft {
 
     /// In a leader: requests a confirmation round, and returns its number. Once that round is
     /// [confirmed](Raft::confirmed), this member is known to have been the leader at the time of this call.
-    pub fn confirm(&mut self) -> Round {
+    ///
+    /// `sender` is the follower, with its incarnation, that has forwarded the request in this term. That proves that it
+    /// followed this member after the request arrived (L5). So if the two are a majority, no round is needed.
+    pub fn confirm(&mut self, sender: Option<(NodeId, u64)>) -> Round {
+        if let Some((leader, sender)) = self.as_leader().zip(sender)
+            && leader.is_quorum_with(&self.local, sender)
+        {
+            return Round(0);
+        }
         self.as_leader_mut().map_or(Round(u64::MAX), Leader::want_round)
     }
 

@@ -462,7 +462,7 @@ impl Node {
 
     /// See [`Raft::confirm`].
     pub fn confirm_leadership(&mut self) -> raft::Round {
-        self.strong.raft_mut().confirm()
+        self.strong.raft_mut().confirm(None)
     }
 
     /// Whether a checkpoint is in progress. Once a shutdown is overdue, one that waits for the log does not count.

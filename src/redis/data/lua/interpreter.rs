@@ -17,7 +17,7 @@ use super::{
     call::{Call, Code},
     commands::{Host, Session},
     library,
-    native::{self, SANDBOX},
+    native::{self, SANDBOX, VALUE_STEPS},
     registration::{self, Header, Registered},
     reply,
     source::{self, Flags},
@@ -342,7 +342,8 @@ impl Interpreter {
     fn list(&self, words: Args<'_>) -> mlua::Result<Table> {
         let list = self.lua.create_table_with_capacity(words.len(), 0)?;
         for (index, word) in (1..).zip(words.iter()) {
-            native::set_string(&self.lua, &list, index, word)?;
+            budget::add(VALUE_STEPS + budget::steps_of(word.len()));
+            native::set_string(&list, index, word)?;
             // Check the budget regularly, because strings with the same hash take long to intern.
             if index % 64 == 0 {
                 budget::check(&self.lua)?;

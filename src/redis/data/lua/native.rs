@@ -219,10 +219,9 @@ pub(super) fn string(lua: &Lua, bytes: &[u8]) -> Result<Value> {
     lua.create_string(bytes).map(Value::String)
 }
 
-/// Puts a string into a list.
+/// Puts a string into a list. The caller must charge for it.
 #[inline]
-pub(super) fn set_string(lua: &Lua, list: &Table, index: usize, bytes: &[u8]) -> Result<()> {
-    budget::charge(lua, VALUE_STEPS + budget::steps_of(bytes.len()))?;
+pub(super) fn set_string(list: &Table, index: usize, bytes: &[u8]) -> Result<()> {
     match as_str(bytes) {
         Some(text) => list.raw_seti(index, text),
         None => list.raw_seti(index, LuaString::wrap(bytes)),

@@ -204,8 +204,8 @@ fn is_committed(at: Position, log: &RaftLog) -> bool {
     at.index <= committed && log.raft.end_of_proposal(at).is_some_and(|end| end <= committed)
 }
 
-/// Retries an attempt, or fails it if that is not safe. No entry was seen to contain the attempt, and no later one will,
-/// because an entry of a later term is committed (L7), or its leader has said so (L6).
+/// Retries an attempt, or fails it if that is not safe. No entry was seen to contain the attempt, and no later one
+/// will, because an entry of a later term is committed (L7), or its leader has said so (L6).
 pub(super) fn retry(session: &mut Session) {
     let Some(batch) = session.batches.front() else { return };
     // On a retry, a subscription would take effect at the notes of the first attempt, while the client would get the

@@ -108,17 +108,13 @@ impl FollowerReads {
                     feeds.events.on_changed(client, before, version);
                 }
                 Note::Reads(count) if next < batch.requests.len() => {
-                    // The leader has finished the request, so no clock limits it here.
                     let options = Options {
                         limits: limits_after(turn.limits, self.repeated_size),
                         audience: Some(&feeds.subscriptions.audience),
                         info: turn.info,
-                        may_block: false,
-                        is_repeated: true,
                         block_state: block.as_ref().and_then(|block| block.saved.as_deref()),
-                        shares_values: true,
                         whole_size_max,
-                        ..Options::new(Mode::Copy, wall_ms)
+                        ..repeated_options(wall_ms)
                     };
                     let changes = &mut Vec::new();
                     let tx = &mut Tx::new(tables, changes, turn.rng, options);
@@ -143,6 +139,12 @@ impl FollowerReads {
     pub(crate) const fn end_turn(&mut self) {
         self.repeated_size = 0;
     }
+}
+
+/// Returns the options that all repeated reads have. The leader has finished the request, so no clock limits it here.
+const fn repeated_options<'a>(wall_ms: u64) -> Options<'a> {
+    let common = Options::new(Mode::Copy, wall_ms);
+    Options { may_block: false, is_repeated: true, shares_values: true, ..common }
 }
 
 /// Retries a forwarded batch that has changed nothing, if its replies have not arrived.

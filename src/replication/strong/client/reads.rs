@@ -138,7 +138,7 @@ pub(crate) fn read_committed(
 /// must confirm the leader (L4), and the leader must commit what its followers have committed (L16).
 pub(crate) fn confirm_committed(session: &mut Session, log: &mut RaftLog, tables: &Tables) {
     let saw = if log.raft.may_trail_followers() { tables.version() } else { Version::NONE };
-    let (term, round) = (log.raft.term(), log.raft.confirm());
+    let (term, round) = (log.raft.term(), log.raft.confirm(None));
     session.attempt = Attempt::Confirming(Confirmation { term, round, saw });
 }
 

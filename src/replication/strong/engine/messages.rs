@@ -13,7 +13,6 @@ use crate::{
 use base::{
     members::Configuration,
     probe::{Hook, Mutant, planted, reached},
-    protocol::Protocol,
     record::NodeId,
     rng::Rng,
     time::Instant,
@@ -25,8 +24,6 @@ use raft::{Term, TermStarts, Unfit};
 const NO_MEMORY: &str = "there is no memory for a forwarded request now (max-process-memory)";
 /// A leader that can pause its links always accepts this many bytes of unfinished messages: a few full batches.
 const RECEIVED_MIN: u64 = 8 << 20;
-/// The first protocol in which a forwarded batch may be left out of the log.
-const HAS_UNLOGGED: Protocol = Protocol(22);
 
 /// What the node must do about a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,13 +38,8 @@ pub enum Notification {
 
 /// The links to other members.
 impl Engine {
-    /// Handles this node's outgoing link to a member coming up. `protocol` is the newest that both speak.
-    pub fn handle_connected(&mut self, member: NodeId, protocol: Option<Protocol>) {
-        let knowing = &mut self.replicator.log.know_unlogged;
-        knowing.retract(member);
-        if protocol >= Some(HAS_UNLOGGED) {
-            knowing.add(member);
-        }
+    /// Handles this node's outgoing link to a member coming up.
+    pub fn handle_connected(&mut self, member: NodeId) {
         if let Some(leader) = &mut self.leader {
             leader.reply_messages.on_connected(member);
             self.wants_turn = true;

@@ -47,10 +47,20 @@ impl ReplyMessages {
         self.held.push_back(Held { id, index, round: None, message: encode(id, replies) });
     }
 
-    /// Holds the replies to a batch that has changed nothing, like those to a read (L3, L4).
-    pub(crate) fn add_unlogged(&mut self, id: RequestId, replies: &Replies, raft: &mut Raft) {
+    /// Holds the replies to a batch that has changed nothing, like those to a read (L3, L4). A blocking command was
+    /// sent too long ago for its follower to count towards the confirmation.
+    pub(crate) fn add_unlogged(
+        &mut self,
+        id: RequestId,
+        blocks: bool,
+        replies: &Replies,
+        raft: &mut Raft,
+    ) {
+        let (member, incarnation, _) = id.to_fields();
+        let sender = (!blocks).then_some((member, incarnation));
         let index = if planted(Mutant::UnloggedUncommitted) { Index(0) } else { raft.last().index };
-        let round = if planted(Mutant::UnloggedUnconfirmed) { Round(0) } else { raft.confirm() };
+        let round =
+            if planted(Mutant::UnloggedUnconfirmed) { Round(0) } else { raft.confirm(sender) };
         self.held.push_back(Held { id, index, round: Some(round), message: encode(id, replies) });
     }
 

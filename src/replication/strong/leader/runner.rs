@@ -160,7 +160,8 @@ impl Runner<'_> {
             self.log.entry.clear();
             self.slow_commands.note(job, &replies);
             replies.timing.ran_at = turn.now.mono;
-            self.leader.reply_messages.add_unlogged(id, &replies, &mut self.log.raft);
+            let (blocks, raft) = (job.block.is_some(), &mut self.log.raft);
+            self.leader.reply_messages.add_unlogged(id, blocks, &replies, raft);
             return None;
         }
         self.return_replies(turn, job, path, replies, (logged_size == 0).then_some(saw));
@@ -266,7 +267,7 @@ impl Runner<'_> {
                 session.replies = replies;
                 session.on_leader_replied(only_saw.map_or(Attempt::Logged(at), |saw| {
                     let is_skipped = planted(Mutant::LeaderUnconfirmed);
-                    let round = if is_skipped { Round(0) } else { self.log.raft.confirm() };
+                    let round = if is_skipped { Round(0) } else { self.log.raft.confirm(None) };
                     Attempt::Confirming(Confirmation { term: at.term, round, saw })
                 }));
                 self.sessions.update(client);
@@ -286,7 +287,7 @@ impl Runner<'_> {
             ReplyPath::Origin { origin, number, last_write, logged } => {
                 let due = only_saw.map_or(Due::Committed(at.index), |saw| {
                     let is_skipped = planted(Mutant::RelaysUnconfirmed);
-                    let round = if is_skipped { Round(0) } else { self.log.raft.confirm() };
+                    let round = if is_skipped { Round(0) } else { self.log.raft.confirm(None) };
                     Due::Confirmed(round, saw)
                 });
                 self.leader.origins.respond(due, origin, number, Response::Replies(replies));

@@ -84,7 +84,7 @@ impl<'a> ShardView<'a> {
             leader.origins.on_inquiry(origin, number, since);
         } else if !planted(Mutant::IgnoresInquiryFromLostLog) {
             // If this leader has not been deposed, its shard was rolled back, and no later leader knows more.
-            let due = Due::Confirmed(self.log.raft.confirm(), Version::NONE);
+            let due = Due::Confirmed(self.log.raft.confirm(None), Version::NONE);
             leader.origins.respond(due, origin, number, Response::Unknown);
         }
     }

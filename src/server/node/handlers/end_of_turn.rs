@@ -622,10 +622,7 @@ impl Node {
             self.capacity.spilling.has_met_peer = true;
             let lost = connected.without(live);
             lost.iter(ids).for_each(|id| strong.replicator.handle_disconnected(id));
-            for id in live.without(connected).iter(ids) {
-                let shared = self.cluster.protocol_of(id).min(Some(self.cluster.own_protocol()));
-                strong.handle_connected(id, shared);
-            }
+            live.without(connected).iter(ids).for_each(|id| strong.handle_connected(id));
         }
     }
 }

@@ -71,6 +71,8 @@ impl Node {
             return Ok(());
         }
         self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
+        let shared = greeting.newest.min(self.cluster.own_protocol());
+        self.strong.replicator.handle_protocol(from, shared);
         if !member_memory::introduce(self, link, from) {
             return Ok(());
         }

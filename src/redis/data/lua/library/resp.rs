@@ -11,12 +11,12 @@ use base::proto::integer;
 /// The bytes that a table takes for each item of a list.
 const ITEM_SIZE: usize = 16;
 
-/// Parses and consumes one reply at the front of `bytes`. A type that Lua lacks becomes a table with one field.
+/// Parses and consumes one reply at the front of `bytes`. A type that Lua lacks becomes a table with one field. The
+/// bytes were charged for with their command.
 pub(super) fn take(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
     if let Some(text) = take_bulk(bytes) {
-        return string(lua, text);
+        return lua.create_string(text).map(Value::String);
     }
-    budget::charge(lua, VALUE_STEPS)?;
     let (sigil, line) = take_line(bytes).ok_or_else(unreadable)?;
     let size = || size_of_line(line).ok_or_else(unreadable);
     let named = |name: &str, value| lua.create_table_from([(name, value)]).map(Value::Table);
@@ -86,8 +86,9 @@ fn list(lua: &Lua, count: usize, bytes: &mut &[u8]) -> Result<Value> {
     budget::reserve_copies(ITEM_SIZE, count)?;
     let list = lua.create_table_with_capacity(count, 0)?;
     for index in 1..=count {
+        budget::charge(lua, VALUE_STEPS)?;
         match take_bulk(bytes) {
-            Some(text) => set_string(lua, &list, index, text)?,
+            Some(text) => set_string(&list, index, text)?,
             None => list.raw_seti(index, take(lua, bytes)?)?,
         }
     }
@@ -101,6 +102,7 @@ fn table(
 ) -> Result<Value> {
     let table = lua.create_table()?;
     for _ in 0..count {
+        budget::charge(lua, 2 * VALUE_STEPS)?;
         let (key, value) = entry()?;
         table.raw_set(key, value)?;
     }

@@ -271,7 +271,8 @@ impl Cluster {
             let (id, is_up) = (NodeId(other as u16), self.is_up(at, other));
             let engine = &mut self.members[at].engine;
             if is_up && !engine.replicator.connected().contains(id) {
-                engine.handle_connected(id, Some(Protocol(22)));
+                engine.replicator.handle_protocol(id, Protocol(22));
+                engine.handle_connected(id);
             }
         }
     }

@@ -56,7 +56,7 @@ fn a_request_takes_one_round_trip_at_any_of_three_members_and_their_disks_work_i
         (leader, script, 0),
         (follower, "SET k v", 1),
         (follower, "GET k", 0),
-        (follower, script, 1),
+        (follower, script, 0),
         (follower, "GET k;INCR n;GET k", 1),
     ] {
         let (took, least) = (cluster.time(at, request), 2 * DELAY + syncs * SYNC_TIME);

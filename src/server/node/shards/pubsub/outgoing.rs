@@ -99,7 +99,7 @@ impl OutgoingStreams {
         unconfirmed.push_back(SubscriptionChange {
             number,
             index,
-            round: strong.raft_mut().confirm(),
+            round: strong.raft_mut().confirm(None),
         });
         self.has_unconfirmed = true;
         Some(())
