@@ -1,23 +1,26 @@
 // The BullMQ side of `jobs` and `network`. Each line of input is an order, and gets a line of numbers:
 //   add HOST PORT SECONDS           adds jobs one by one, from many callers, for so long; gives a count and seconds
 //   complete HOST PORT COUNT        lets a worker complete so many; gives the same
+//   add-postgres, complete-postgres the same two, with PostgreSQL as the backend
 //   run HOST PORT SECONDS CALLERS   each caller adds a job and awaits its completion; gives milliseconds for each job
 //   run-waitaof ...                 the same, and each caller confirms with WAITAOF that its job was added
 // One process takes all orders, so that its code is compiled before anything is measured.
 
 import { createInterface } from 'node:readline';
-import { Queue, Worker } from 'bullmq';
+import { Queue, Worker, createPostgresBackend } from 'bullmq';
 import { Redis } from 'ioredis';
 
 const CONCURRENCY = 50;
+/** BullMQ's guide asks for a pool that suits the concurrency. */
+const POSTGRES = { user: 'postgres', max: Number(process.env.POOL ?? CONCURRENCY), migrate: true };
 const DATA = { to: 'ann@example.com', subject: 'Your order', order: 123456, text: 'x'.repeat(64) };
 
 /** @typedef {{ host: string, port: number }} Address */
 /** @typedef {[count: number, seconds: number]} Done */
 
-/** @type {(connection: Address, seconds: number) => Promise<Done>} */
-async function add(connection, seconds) {
-  const queue = new Queue('bench', { connection });
+/** @type {(connection: Address, seconds: number, backend?: typeof createPostgresBackend) => Promise<Done>} */
+async function add(connection, seconds, backend) {
+  const queue = new Queue('bench', { connection }, backend);
   await queue.waitUntilReady();
   const began = performance.now();
   let count = 0;
@@ -32,9 +35,10 @@ async function add(connection, seconds) {
   return [count, took / 1000];
 }
 
-/** @type {(connection: Address, count: number) => Promise<Done>} */
-async function complete(connection, count) {
-  const worker = new Worker('bench', async () => 'sent', { connection, concurrency: CONCURRENCY, autorun: false });
+/** @type {(connection: Address, count: number, backend?: typeof createPostgresBackend) => Promise<Done>} */
+async function complete(connection, count, backend) {
+  const options = { connection, concurrency: CONCURRENCY, autorun: false };
+  const worker = new Worker('bench', async () => 'sent', options, backend);
   await worker.waitUntilReady();
   const began = performance.now();
   let completed = 0;
@@ -100,8 +104,10 @@ async function run(connection, seconds, callers, waits) {
 
 /** @type {Record<string, (connection: Address, amount: number, callers: number) => Promise<number[]>>} */
 const ORDERS = {
-  add,
-  complete,
+  add: (connection, seconds) => add(connection, seconds),
+  complete: (connection, count) => complete(connection, count),
+  'add-postgres': (address, seconds) => add({ ...address, ...POSTGRES }, seconds, createPostgresBackend),
+  'complete-postgres': (address, count) => complete({ ...address, ...POSTGRES }, count, createPostgresBackend),
   run: (connection, seconds, callers) => run(connection, seconds, callers, false),
   'run-waitaof': (connection, seconds, callers) => run(connection, seconds, callers, true),
 };
