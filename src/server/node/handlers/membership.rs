@@ -620,8 +620,11 @@ impl Node {
             self.peers.iter().filter(|peer| priority(peer.id) > priority(me)).map(rival),
         );
         let may_begin = !self.members.configuration().is_changing() && !raft.is_transferring();
+        // A member in a long turn would ask for votes too late, and all would wait for an election.
+        let is_busy = |id| self.peers.get(id).is_some_and(|peer| peer.busy(now.mono).is_some());
         if let Some(to) = self.preference.poll(now.mono, (me, term), &rivals, raft.last_transfer())
             && may_begin
+            && !is_busy(to)
             && self.strong.raft_mut().transfer(now.mono, to)
         {
             self.preference.on_attempt(now.mono);
