@@ -68,14 +68,16 @@ fn check_turn(
     for element in elements.values().filter(|element| from.contains(&element.queue)) {
         let rival = element.taker.filter(|taker| taker.start_us > parked_us);
         let Some(served_us) = rival.and_then(|rival| rival.end_us) else { continue };
+        // A wait that has timed out is run again if its reply is lost, and may then take a later element.
+        let is_waiting = served_us < due_us(wait);
         let is_overtaken = match wait.answer {
-            Answer::Nil => served_us < due_us(wait),
+            Answer::Nil => true,
             Answer::Taken(_, own) => elements
                 .get(&own)
                 .is_some_and(|own| element.precedes(own) || served_us < own.push.start_us),
             _ => false,
         };
-        if is_overtaken && served_us < calm_until_us {
+        if is_waiting && is_overtaken && served_us < calm_until_us {
             return Err(format!("[{wait}] has waited since {parked_us} us, but {element}"));
         }
     }
