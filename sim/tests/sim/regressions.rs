@@ -214,3 +214,23 @@ fn a_costly_request_that_waits_for_an_election_still_meets_the_low_limits() {
 fn two_refusals_of_a_change_with_different_causes_need_no_problem_in_the_status() {
     assert_eq!(failure(include_str!("regressions/two_refusals_of_a_change.json")), None);
 }
+
+#[test]
+fn a_leader_does_not_hand_over_to_a_member_in_a_long_turn() {
+    assert_eq!(failure(include_str!("regressions/handover_to_a_busy_member.json")), None);
+}
+
+#[test]
+fn a_wait_whose_nil_was_lost_may_take_a_later_element() {
+    assert_eq!(failure(include_str!("regressions/timed_out_wait_is_run_again.json")), None);
+}
+
+#[test]
+fn a_time_is_recovered_from_the_snapshot_that_has_replaced_a_damaged_checkpoint() {
+    for case in [
+        include_str!("regressions/snapshot_without_a_time_after_a_repair.json"),
+        include_str!("regressions/snapshot_without_a_time_before_a_clock_jump.json"),
+    ] {
+        assert_eq!(failure(case), None);
+    }
+}

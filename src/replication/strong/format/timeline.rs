@@ -340,11 +340,7 @@ impl Timeline {
         let (strong, end) = loop {
             let step: &mut Step<'_> = &mut |replay, due| search.step(replay, due);
             let (strong, end) = self.run(disk, start, Run::new(replay, visit, step), progress)?;
-            // Only the entries after a checkpoint without a time can show whether it is before the point.
-            let may_be_before = |next: &usize| {
-                matches!(before, Point::Time(_))
-                    && self.starts[*next].stamp().is_some_and(|head| head.time_ms.is_none())
-            };
+            let may_be_before = |next: &usize| self.may_be_before(*next, before);
             match self.start_after(start, &strong, &end).filter(may_be_before) {
                 Some(next) if !matches!(end, End::Broken(_, Some(_))) => {
                     (start, replay) = (next, Some(strong));
@@ -382,13 +378,19 @@ impl Timeline {
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Option<usize>, HistoryError> {
         let candidates = self.candidates(before);
-        if candidates.len() > 1 {
-            for &start in &candidates {
+        // A later checkpoint without a time may be before the point too: after a repair, the leader's snapshot can be
+        // older than the checkpoint that it replaces.
+        let may_be_before =
+            |start: &usize| self.may_be_before(*start, before) && !candidates.contains(start);
+        let untimed = Vec::from_iter((1..self.starts.len()).rev().filter(may_be_before));
+        if candidates.len() > 1 || !untimed.is_empty() {
+            for &start in candidates.iter().chain(&untimed) {
                 let mut search = Search::new(before);
                 let step: &mut Step<'_> = &mut |replay, due| search.step(replay, due);
                 let (replay, end) =
                     self.run(disk, start, Run::new(None, &mut |_| {}, step), progress)?;
-                if end == End::Stopped && replay.is_exact(self.slots()) {
+                let is_before = candidates.contains(&start) || before.is_after(replay.stamp());
+                if end == End::Stopped && replay.is_exact(self.slots()) && is_before {
                     return Ok(Some(start));
                 }
             }
@@ -421,9 +423,14 @@ impl Timeline {
         let newest = starts.iter().rposition(|start| start.stamp().is_some_and(is_before));
         newest.or_else(|| {
             let oldest = starts.iter().position(|start| start.head.is_ok())?;
-            let is_untimed = starts[oldest].stamp()?.time_ms.is_none();
-            (is_untimed && matches!(point, Point::Time(_))).then_some(oldest)
+            self.may_be_before(oldest, point).then_some(oldest)
         })
+    }
+
+    /// Whether a start has no time, so that only the entries after it can show whether it is before a point in time.
+    fn may_be_before(&self, start: usize, point: Point) -> bool {
+        matches!(point, Point::Time(_))
+            && self.starts[start].stamp().is_some_and(|head| head.time_ms.is_none())
     }
 
     /// Returns where a walk continues after the run from `start`: at the first checkpoint that has later entries in its
