@@ -12,7 +12,7 @@ import { Redis } from 'ioredis';
 
 const CONCURRENCY = 50;
 /** BullMQ's guide asks for a pool that suits the concurrency. */
-const POSTGRES = { user: 'postgres', max: Number(process.env.POOL ?? CONCURRENCY), migrate: true };
+const POSTGRES = { user: 'postgres', max: CONCURRENCY, migrate: true };
 const DATA = { to: 'ann@example.com', subject: 'Your order', order: 123456, text: 'x'.repeat(64) };
 
 /** @typedef {{ host: string, port: number }} Address */

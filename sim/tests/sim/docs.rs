@@ -21,6 +21,7 @@ const OF_BENCHMARKS: &[&str] = &[
     "megabytes",
     "mib",
     "only",
+    "postgres",
     "process-mib",
     "quorate",
     "read-lease",
