@@ -1,6 +1,6 @@
 //! For each vector of a field, a distance to a query that it is not below, or is unlikely to be.
 
-use fearless_simd::{f32x16, prelude::*};
+use fearless_simd::{Level, dispatch, f32x16, prelude::*};
 
 /// The number of vectors in a block.
 pub(super) const LANES: usize = 64;
@@ -63,19 +63,43 @@ impl Bounds {
         *least.select_nth_unstable_by(count - 1, f32::total_cmp).1
     }
 
-    /// Visits the position and the bound of each vector up to a limit, which `visit` may lower.
-    pub(crate) fn visit_up_to(&self, mut limit: f32, mut visit: impl FnMut(usize, f32, &mut f32)) {
-        for (at, (block, least)) in self.blocks.iter().zip(&self.least).enumerate() {
+    /// Returns the positions of the vectors whose bound is at most `limit`.
+    pub(crate) fn positions_up_to(&self, limit: f32) -> Vec<u32> {
+        let mut positions = Vec::new();
+        self.visit_up_to(
+            limit,
+            #[inline(always)]
+            |at, _, _| positions.push(at as u32),
+        );
+        positions
+    }
+
+    /// Visits the position and the bound of each vector up to a limit, which `visit` may lower for the later blocks.
+    #[inline(always)]
+    pub(super) fn visit_up_to(&self, mut limit: f32, mut visit: impl FnMut(usize, f32, &mut f32)) {
+        dispatch!(Level::new(), simd => for (at, (block, least)) in self.blocks.iter().zip(&self.least).enumerate() {
             if *least > limit {
                 continue;
             }
-            for (lane, bound) in block[..LANES.min(self.len - at * LANES)].iter().enumerate() {
-                if *bound <= limit {
-                    visit(at * LANES + lane, *bound, &mut limit);
-                }
+            let used = u64::MAX >> (LANES - LANES.min(self.len - at * LANES));
+            let mut lanes = lanes_up_to(simd, block, limit) & used;
+            while lanes != 0 {
+                let lane = lanes.trailing_zeros() as usize;
+                visit(at * LANES + lane, block[lane], &mut limit);
+                lanes &= lanes - 1;
             }
-        }
+        });
     }
+}
+
+/// Returns a bit for each lane, which is set if its bound is at most `limit`.
+#[inline(always)]
+fn lanes_up_to<S: Simd>(simd: S, block: &[f32; LANES], limit: f32) -> u64 {
+    let mut lanes = 0;
+    for (at, some) in block.as_chunks().0.iter().enumerate() {
+        lanes |= f32x16::load_array_ref(simd, some).simd_le(limit).to_bitmask() << (16 * at);
+    }
+    lanes
 }
 
 #[inline(always)]

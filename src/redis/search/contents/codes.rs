@@ -70,7 +70,7 @@ struct Code {
 impl Codes {
     /// Returns `None` if the space has too few or too many dimensions.
     pub(crate) fn new(space: Space) -> Option<Self> {
-        let fine = FineCodes::new(space.dimensions.next_multiple_of(8));
+        let fine = FineCodes::new(space.dimensions);
         let codes = Self { space, blocks: Vec::new(), fine, len: 0 };
         DIMENSIONS.contains(&space.dimensions).then_some(codes)
     }
@@ -134,9 +134,7 @@ impl Codes {
         limit: f32,
         meter: &PausingMeter<'_>,
     ) {
-        let mut positions = Vec::new();
-        bounds.visit_up_to(limit, |at, _, _| positions.push(at as u32));
-        for chunk in positions.chunks(CODES_PER_CHUNK) {
+        for chunk in bounds.positions_up_to(limit).chunks(CODES_PER_CHUNK) {
             dispatch!(Level::new(), simd => {
                 let mut ahead = chunk.iter().skip(CODES_AHEAD);
                 bounds.replace(simd, chunk, #[inline(always)] |at| {
@@ -144,7 +142,7 @@ impl Codes {
                         self.fine.prefetch(*later as usize);
                     }
                     let length = self.blocks[at / LANES].lengths[at % LANES];
-                    Some(query.distance(self.fine.cosine_max(at, &query.fine)?, length))
+                    Some(query.distance(self.fine.cosine_max(simd, at, &query.fine)?, length))
                 });
             });
             meter.count(chunk.len() * (1 + self.space.dimensions / 256));

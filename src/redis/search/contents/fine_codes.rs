@@ -5,6 +5,7 @@
 //!
 //! Invariant: a bound depends only on its vector and the query. All processors compute the same bits.
 
+use fearless_simd::{i16x16, i32x8, prelude::*, u8x32};
 use prefetch_index::prefetch_index;
 
 const LEVELS: f32 = 16.0;
@@ -19,6 +20,9 @@ const DEVIATIONS: f32 = 3.0;
 const WEIGHT_MAX: f32 = 4095.0;
 /// The variance that rounding adds, relative to that at a right angle.
 const ROUNDING_VARIANCE: f32 = 1e-4;
+/// The levels are stored in groups of this many. Each of a group's 16 words has one level from each of its quarters.
+const GROUP_LEN: usize = 64;
+const GROUP_SIZE: usize = GROUP_LEN / 2;
 const PAGE_LEN: usize = 64;
 const CACHE_LINE: usize = 64;
 /// The bytes of a code after its levels: its scale and its margin.
@@ -35,7 +39,7 @@ pub(super) struct FineCodes {
 /// A rotated query, whose numbers are rounded to integers, the weights.
 #[derive(Debug)]
 pub(super) struct FineQuery {
-    weights: Vec<i16>,
+    weights: Vec<[[i16; GROUP_LEN / 4]; 4]>,
     /// The sum of the weights, times [`MIDDLE`].
     offset: f32,
     /// What a weight of 1 stands for.
@@ -43,16 +47,15 @@ pub(super) struct FineQuery {
 }
 
 impl FineCodes {
-    /// `len` is the even number of dimensions after the rotation.
-    pub(super) const fn new(len: usize) -> Self {
-        Self { size: len / 2 + TRAILER_SIZE, pages: Vec::new() }
+    pub(super) const fn new(dimensions: usize) -> Self {
+        Self { size: dimensions.div_ceil(GROUP_LEN) * GROUP_SIZE + TRAILER_SIZE, pages: Vec::new() }
     }
 
     pub(super) const fn code_size(&self) -> usize {
         self.size
     }
 
-    /// Appends the code of a rotated vector. The low halves of its bytes have the first half of the levels.
+    /// Appends the code of a rotated vector.
     pub(super) fn push(&mut self, numbers: Option<&[f32]>) {
         if self.pages.last().is_none_or(|page| page.len() == PAGE_LEN * self.size) {
             self.pages.push(Vec::with_capacity(self.size));
@@ -66,14 +69,17 @@ impl FineCodes {
         let level = |number: &f32| (number * factor + LEVELS / 2.0).clamp(0.0, LEVELS - 1.0) as u8;
         let levels = Vec::from_iter(numbers.iter().map(level));
         let rounded = Vec::from_iter(levels.iter().map(|level| f32::from(*level) - MIDDLE));
-        let (scale, (low, high)) =
-            (1.0 / product(numbers, &rounded), levels.split_at(levels.len() / 2));
+        let scale = 1.0 / product(numbers, &rounded);
         // The error grows with the tangent of the angle between the vector and its code.
         let tangent_square = (square * product(&rounded, &rounded) * scale * scale - 1.0).max(0.0);
         let margin = DEVIATIONS * (tangent_square / numbers.len() as f32).sqrt();
-        let (bytes, trailer) = page[start..].split_at_mut(low.len());
-        for ((byte, low), high) in bytes.iter_mut().zip(low).zip(high) {
-            *byte = low | high << 4;
+        let (bytes, trailer) = page[start..].split_at_mut(self.size - TRAILER_SIZE);
+        for (group, levels) in bytes.chunks_mut(GROUP_SIZE).zip(levels.chunks(GROUP_LEN)) {
+            for (quarter, levels) in levels.chunks(GROUP_LEN / 4).enumerate() {
+                for (word, level) in group.as_chunks_mut::<2>().0.iter_mut().zip(levels) {
+                    word[quarter / 2] |= level << (quarter % 2 * 4);
+                }
+            }
         }
         trailer.copy_from_slice([scale, margin].map(f32::to_le_bytes).as_flattened());
     }
@@ -104,13 +110,12 @@ impl FineCodes {
 
     /// Returns a cosine that a vector is unlikely to exceed, or `None` if the vector has no direction.
     #[inline(always)]
-    pub(super) fn cosine_max(&self, at: usize, query: &FineQuery) -> Option<f32> {
+    pub(super) fn cosine_max<S: Simd>(&self, simd: S, at: usize, query: &FineQuery) -> Option<f32> {
         let (levels, trailer) = self.code(at).split_last_chunk::<TRAILER_SIZE>()?;
         let &[scale, margin] = trailer.as_chunks().0 else { return None };
         let (scale, margin) = (f32::from_le_bytes(scale), f32::from_le_bytes(margin));
-        let (low, high) = query.weights.split_at(levels.len());
-        let sum = weighted_sum::<0>(levels, low) + weighted_sum::<4>(levels, high);
-        let estimate = (sum as f32 - query.offset) * query.unit * scale;
+        let estimate =
+            (query.weighted_sum(simd, levels) as f32 - query.offset) * query.unit * scale;
         // The error is proportional to the sine.
         let variance = (1.0 - estimate * estimate).abs() + ROUNDING_VARIANCE;
         (scale > 0.0).then(|| estimate + margin * variance.sqrt())
@@ -126,17 +131,30 @@ impl FineQuery {
     pub(super) fn new(numbers: &[f32]) -> Self {
         let greatest = numbers.iter().fold(0.0, |greatest, number| number.abs().max(greatest));
         let unit = greatest / WEIGHT_MAX;
-        let weights = Vec::from_iter(numbers.iter().map(|number| (number / unit).round() as i16));
-        let sum: i32 = weights.iter().copied().map(i32::from).sum();
+        let mut weights = vec![[[0; GROUP_LEN / 4]; 4]; numbers.len().div_ceil(GROUP_LEN)];
+        let mut sum = 0;
+        for (weight, number) in
+            weights.as_flattened_mut().as_flattened_mut().iter_mut().zip(numbers)
+        {
+            *weight = (number / unit).round() as i16;
+            sum += i32::from(*weight);
+        }
         Self { weights, offset: sum as f32 * MIDDLE, unit }
     }
-}
 
-/// Multiplies the level at `SHIFT` in each byte by its weight. The compiler turns this into SIMD.
-#[inline(always)]
-fn weighted_sum<const SHIFT: u8>(levels: &[u8], weights: &[i16]) -> i32 {
-    let term = |(byte, weight): (&u8, &i16)| i32::from(byte >> SHIFT & 15) * i32::from(*weight);
-    levels.iter().zip(weights).map(term).sum()
+    /// Multiplies each level by its weight, and adds the products.
+    #[inline(always)]
+    fn weighted_sum<S: Simd>(&self, simd: S, levels: &[u8]) -> i32 {
+        let mut sums = i32x8::splat(simd, 0);
+        for (group, weights) in levels.as_chunks::<GROUP_SIZE>().0.iter().zip(&self.weights) {
+            let words: i16x16<S> = u8x32::load_array_ref(simd, group).bitcast();
+            for (quarter, weights) in (0_u32..).zip(weights) {
+                let levels = words >> (4 * quarter) & 15;
+                sums += levels.pairwise_dot_product(i16x16::load_array_ref(simd, weights));
+            }
+        }
+        sums.reduce_sum()
+    }
 }
 
 /// Returns the inner product of two vectors whose length is a multiple of 8. The sums have a fixed order.

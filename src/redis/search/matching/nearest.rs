@@ -105,8 +105,8 @@ impl Nearest<'_> {
 
     /// Searches the documents that have a vector whose bound is at most `limit`.
     fn up_to(&self, bounds: &Bounds, limit: f32) -> Result<Vec<(Match, f64)>> {
-        let mut docs = Vec::new();
-        bounds.visit_up_to(limit, |at, _, _| docs.push(self.vectors.doc(at)));
+        let mut docs = bounds.positions_up_to(limit);
+        docs.iter_mut().for_each(|at| *at = self.vectors.doc(*at as usize));
         let (meter, size) = (self.evaluator.meter, self.evaluator.meter.size());
         meter.allocate_each(docs.len(), size_of::<Match>())?;
         let within = Vec::from_iter(sorted_set(docs).into_iter().map(|doc| Match::new(doc, 0.0)));
