@@ -50,10 +50,16 @@ pub(super) fn may_damage(drives: &[&mut Drive]) -> bool {
     !has_recovered
 }
 
-/// Whether a disk has records of database 1.
+/// Whether a disk has records of database 1, or says that it had some.
 pub(super) fn have_quorum_keys(drives: &[&mut Drive]) -> bool {
-    let disks = Vec::from_iter(drives.iter().map(|drive| drive.copy()));
-    Contents::of(&disks).records.iter().any(|(db, ..)| *db == Db::QUORUM)
+    let mut have_keys = false;
+    for drive in drives {
+        let _ = memory_disk::verify(&mut drive.copy(), &mut |entry| {
+            have_keys |= entry == Entry::QuorumKeys
+                || matches!(entry, Entry::Record(record) if record.db == Db::QUORUM);
+        });
+    }
+    have_keys
 }
 
 /// Flips bits so that each entry and record keeps an intact copy, each log keeps its last entry, and a majority keeps

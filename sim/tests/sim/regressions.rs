@@ -234,3 +234,21 @@ fn a_time_is_recovered_from_the_snapshot_that_has_replaced_a_damaged_checkpoint(
         assert_eq!(failure(case), None);
     }
 }
+
+#[test]
+fn the_advice_to_accept_a_loss_counts_only_committed_entries_as_kept() {
+    let case = include_str!("regressions/replaced_entry_outlives_its_successor.json");
+    assert_eq!(failure(case), None);
+}
+
+#[test]
+fn damage_to_all_records_of_database_1_needs_consent() {
+    let case = include_str!("regressions/only_quorum_key_is_damaged_everywhere.json");
+    assert_eq!(failure(case), None);
+}
+
+#[test]
+fn a_damaged_member_knows_the_end_of_its_log_after_another_restart() {
+    let case = include_str!("regressions/checkpoint_forgets_the_end_of_a_damaged_log.json");
+    assert_eq!(failure(case), None);
+}

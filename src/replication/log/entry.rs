@@ -15,6 +15,7 @@
 //!               10 configuration  ballot u64, the encoded configuration
 //!               11 strong     a part of the Raft log or of a snapshot of the strong databases
 //!                3 gap        0x676170 u64
+//!                3 quorum keys  0x646231 u64
 //!                8 protocol   32768 + member u16, version u64
 //!                5 cluster    17 zeros, 1 u8, identity u64
 //!                5 peer log   17 zeros, 2 u8, member u16, incarnation u64, frame u64
@@ -64,6 +65,8 @@ const PEER_LOG_NOTE: u8 = 2;
 const HORIZON_DB: Db = Db::QUORUM;
 /// `Entry::Gap` is encoded as this bound. It is a clock reading of 1970, so it means nothing to earlier releases.
 const GAP_BOUND: u64 = 0x67_6170;
+/// `Entry::QuorumKeys` is encoded in the same way.
+const QUORUM_KEYS_BOUND: u64 = 0x64_6231;
 /// Maximum bytes of a list with a u64 for each member id.
 const MEMBERS_SIZE_MAX: usize = IDS_MAX * 8;
 
@@ -154,6 +157,8 @@ pub enum Entry<'a> {
         /// A bit for each slot, in at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
     },
+    /// Database 1 has records. Each frame with Raft records repeats this, in case damage hits all of the others.
+    QuorumKeys,
     Record(Record<'a>),
     /// A part of the Raft log or of a snapshot of the strong databases. The crate `node` defines its format.
     Strong(&'a [u8]),
@@ -185,6 +190,7 @@ impl<'a> Entry<'a> {
             Self::Flush { db, version } => (FLUSH, body.db(db).version(version)),
             Self::Formed { directory_ids } => (FORMED, body.rest(directory_ids)),
             Self::Gap => (BOUND, body.u64(GAP_BOUND)),
+            Self::QuorumKeys => (BOUND, body.u64(QUORUM_KEYS_BOUND)),
             Self::Horizon { hlc, awaited, needed, prepared, coordinators } => {
                 let body = body.db(HORIZON_DB).version(Version::NONE);
                 (DROP, body.u64(hlc).u64(awaited).u64(needed).u64(prepared).u64(coordinators))
@@ -279,6 +285,7 @@ impl<'a> Entry<'a> {
             FLUSH => Self::Flush { db: fields.db()?, version: fields.version()? },
             BOUND => match fields.u64()? {
                 GAP_BOUND => Self::Gap,
+                QUORUM_KEYS_BOUND => Self::QuorumKeys,
                 hlc => Self::Bound { hlc },
             },
             STRONG => Self::Strong(fields.rest()?),
@@ -408,6 +415,7 @@ mod tests {
             Entry::Formed { directory_ids: &[] },
             Entry::Strong(b"a part"),
             Entry::Gap,
+            Entry::QuorumKeys,
             Entry::Horizon { hlc: 1, awaited: 2, needed: 3, prepared: 4, coordinators: 5 },
             Entry::Protocol { member: NodeId(2), version: 10 },
             Entry::Cluster { identity: ClusterIdentity::of(&[7, 8]) },

@@ -92,7 +92,11 @@ impl Verified {
             Entry::Watermark { hlc, incarnations } => {
                 self.watermark = (!incarnations.is_empty()).then_some(*hlc)
             }
-            Entry::Bound { .. } | Entry::Gap | Entry::Horizon { .. } | Entry::Strong(_) => {}
+            Entry::Bound { .. }
+            | Entry::Gap
+            | Entry::QuorumKeys
+            | Entry::Horizon { .. }
+            | Entry::Strong(_) => {}
             Entry::Promise { .. } => self.promises += 1,
             Entry::Record(record) => {
                 self.records += 1;

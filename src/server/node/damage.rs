@@ -27,6 +27,8 @@ pub(crate) struct Damage {
     pub(crate) awaits_log: bool,
     /// Whether the start has replayed a gap, and the node has not served since.
     pub(crate) has_gap: bool,
+    /// Whether database 1 had records after a gap. The damage may have hit all of them.
+    pub(crate) may_lack_quorum_keys: bool,
 }
 
 /// The progress of the checkpoint that replaces damaged files.
@@ -119,11 +121,8 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
         time.map(|time| format!(", logged since {time}")).unwrap_or_default()
     };
     let last_kept = match merged {
-        Merged::Gap { last, end, .. } => {
-            let kept = if planted(Mutant::UnderstatesLoss) { end } else { last };
-            kept.0
-        }
-        Merged::UnknownEnd { last, .. } => last.0,
+        Merged::Gap { end, .. } if planted(Mutant::UnderstatesLoss) => end.0,
+        Merged::Gap { kept, .. } | Merged::UnknownEnd { kept, .. } => kept.0,
         Merged::Complete | Merged::OnlyLog => u64::MAX,
     };
     let text = match merged {
@@ -133,15 +132,16 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
              may be missing or outdated"
                 .into()
         }
-        Merged::Gap { last, end, time_ms } => format!(
-            "no disk has an intact entry {0}, so going on loses the writes in entries {0} to {1}{2}",
+        Merged::Gap { last, kept, end, time_ms } => format!(
+            "no disk has an intact entry {}, so going on can lose the writes in entries {} to {}{}",
             last.next().0,
+            kept.next().0,
             end.0,
             since(time_ms)
         ),
-        Merged::UnknownEnd { last, time_ms } => format!(
+        Merged::UnknownEnd { kept, time_ms, .. } => format!(
             "too many logs have lost their end, so going on loses any writes after entry {}{}",
-            last.0,
+            kept.0,
             since(time_ms)
         ),
         Merged::OnlyLog => {

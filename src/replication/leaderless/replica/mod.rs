@@ -200,6 +200,7 @@ impl Replica {
             Entry::Copied { .. }
             | Entry::Formed { .. }
             | Entry::Gap
+            | Entry::QuorumKeys
             | Entry::Known { .. }
             | Entry::Configuration { .. }
             | Entry::Cluster { .. }

@@ -39,6 +39,8 @@ net::messages! {
         has_quorum_keys: bool,
         /// Whether the member has all reports, and its disk has every entry that it can get.
         is_done: bool,
+        /// The detached entries, after an empty run at the last committed entry of the log. Earlier releases don't send
+        /// that one, and ignore it.
         runs: Vec<Run> as Repeated<net::encoding::Plain, RUNS_MAX>,
     }
 }
@@ -55,16 +57,16 @@ pub struct Participant<'a> {
     pub has_quorum_keys: bool,
 }
 
-/// The result of a merge. `last` is the last entry of the most up-to-date log, and `time_ms` a time before which no
-/// write is lost.
+/// The result of a merge. `last` is the last entry of the most up-to-date log, and `kept` its last one that is known
+/// to be committed: the damage may hide that a later leader has replaced the others. No write before `time_ms` is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Merged {
     /// Every acknowledged write that was synced is on some disk.
     Complete,
     /// No disk has the entry after `last`, although entries up to `end` were logged.
-    Gap { last: Index, end: Index, time_ms: Option<u64> },
+    Gap { last: Index, kept: Index, end: Index, time_ms: Option<u64> },
     /// Too many members have lost the end of their log to tell whether there were more entries.
-    UnknownEnd { last: Index, time_ms: Option<u64> },
+    UnknownEnd { last: Index, kept: Index, time_ms: Option<u64> },
     /// The log is complete. But the damaged members are a majority, and may have had the only copies of other records.
     OnlyLog,
 }
@@ -262,6 +264,8 @@ impl LogReport {
     fn of(participant: Participant<'_>, log: &RaftLog, detached: &Detached) -> Self {
         let (is_damaged, last) = (participant.is_damaged, log.raft.last());
         let has_recovered = log.is_started() && log.raft.promise().data_loss == DataLoss::None;
+        let committed = Run { previous: log.committed(), last: log.committed() };
+        let committed = Some(committed).filter(|_| log.is_whole());
         Self {
             last: if log.is_whole() { last } else { Position::default() },
             time_ms: log.applied.time_ms,
@@ -274,8 +278,14 @@ impl LogReport {
             is_damaged,
             has_quorum_keys: participant.has_quorum_keys,
             is_done: false,
-            runs: detached.runs.clone(),
+            runs: committed.iter().chain(&detached.runs).copied().take(RUNS_MAX).collect(),
         }
+    }
+
+    /// The last entry of the log that is known to be committed.
+    fn kept(&self) -> Index {
+        let committed = self.runs.first().filter(|run| run.previous == run.last);
+        committed.map_or(self.last, |run| run.last).index
     }
 }
 
@@ -301,7 +311,8 @@ fn judge(reports: &BTreeMap<NodeId, LogReport>, quorums: Quorums) -> Merged {
         reports.iter().filter(|(_, report)| which(report)).map(|(id, _)| *id).collect()
     };
     let of_voters = reports.iter().filter(|(id, _)| quorums.voters().contains(**id));
-    let (last, time_ms) = of_voters.map(|(_, it)| (it.last, it.time_ms)).max().unwrap_or_default();
+    let (last, kept, time_ms) =
+        of_voters.map(|(_, it)| (it.last, it.kept(), it.time_ms)).max().unwrap_or_default();
     let is_within = |report: &LogReport| match report.end {
         Some(end) => end <= last || planted(Mutant::StartsDespiteGap),
         None => planted(Mutant::TrustsUnknownEnd),
@@ -310,8 +321,8 @@ fn judge(reports: &BTreeMap<NodeId, LogReport>, quorums: Quorums) -> Merged {
         let runs = reports.values().flat_map(|report| &report.runs).map(|run| run.last);
         let end = runs.chain(reports.values().filter_map(|report| report.end)).max();
         return match end.filter(|end| *end > last) {
-            Some(end) => Merged::Gap { last: last.index, end: end.index, time_ms },
-            None => Merged::UnknownEnd { last: last.index, time_ms },
+            Some(end) => Merged::Gap { last: last.index, kept, end: end.index, time_ms },
+            None => Merged::UnknownEnd { last: last.index, kept, time_ms },
         };
     }
     let has_quorum_keys = reports.values().any(|report| report.has_quorum_keys);

@@ -11,7 +11,7 @@ use base::{
 };
 use data::store::strong::{Change, Tables};
 use log::Entry;
-use raft::{Fitness, Payload, Position, Record};
+use raft::{DataLoss, Fitness, Payload, Position, Record};
 
 /// Maximum bytes of entries in one disk write, unless a single entry is larger. The entries are copied for the write.
 const WRITE_SIZE_MAX: u64 = 16 * 1024 * 1024;
@@ -74,7 +74,8 @@ impl Replicator {
 /// Checkpoints.
 impl Replicator {
     /// Whether a checkpoint may start. It must not while a snapshot is being received, since the old files are then
-    /// this node's only complete data. Nor must it replace detached entries, which may be the only copies (L21).
+    /// this node's only complete data. Nor must it replace detached entries, which may be the only copies (L21), or
+    /// the frames that tell a recovering member where its log ended (L22).
     #[inline]
     pub fn may_begin_checkpoint(&self) -> bool {
         let Self { disk, log, .. } = self;
@@ -82,7 +83,10 @@ impl Replicator {
             Content::Loaded(_) => log.raft.durable() == log.raft.last().index,
             Content::Damaged | Content::Loading { .. } | Content::Missing => false,
             Content::Whole => {
-                disk.backup.is_none() && !disk.detached.reaches_beyond(log.raft.last())
+                let is_recovering = log.raft.promise().data_loss != DataLoss::None;
+                disk.backup.is_none()
+                    && !disk.detached.reaches_beyond(log.raft.last())
+                    && !(is_recovering && disk.detached.end.is_some())
             }
         }
     }

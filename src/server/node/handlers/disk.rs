@@ -86,6 +86,7 @@ impl Node {
                 self.damage.has_gap = true;
                 self.strong.replicator.disk.on_gap();
             }
+            Entry::QuorumKeys => self.damage.may_lack_quorum_keys |= self.damage.has_gap,
             Entry::PeerLog { member, incarnation, last } => {
                 self.peers.logs.recover(member, incarnation, last);
             }
@@ -263,10 +264,17 @@ impl Node {
             && (self.strong.raft().term().0 > 0 || !self.replica.old.may_go_back());
         if self.strong.replicator.has_unwritten() {
             self.supersede();
+            let has_quorum_keys = self.has_quorum_keys();
             let Engine { replicator, shard, .. } = &mut self.strong;
             let cluster = shard.committed_state().map(|state| state.assignment.cluster);
-            self.group_commit
-                .log_with(|room, out| replicator.poll_write(cluster, room, wanted, out));
+            self.group_commit.log_with(|room, out| {
+                let start = out.len();
+                let must_sync = replicator.poll_write(cluster, room, wanted, out);
+                if has_quorum_keys && out.len() > start {
+                    Entry::QuorumKeys.encode(out);
+                }
+                must_sync
+            });
         }
         if self.group_commit.gathered() == 0 && !(may_rotate && self.checkpoint.wants_segment()) {
             return None;

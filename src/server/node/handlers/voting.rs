@@ -239,6 +239,12 @@ impl Node {
         }
     }
 
+    /// Whether this node has records that need a majority, but are not in the Raft log.
+    #[inline]
+    pub(crate) fn has_quorum_keys(&self) -> bool {
+        [Db::STRONG, Db::QUORUM].iter().any(|db| self.replica.store.bytes(*db) > 0)
+    }
+
     /// Merges the members' damaged logs while a disaster recovery start waits. Called before the turn of the strong
     /// databases.
     pub(crate) fn merge_logs(&mut self, now: Now) {
@@ -254,13 +260,12 @@ impl Node {
             self.set_data_loss(now, DataLoss::Lost);
             self.start_strong(now);
         }
-        let store = &self.replica.store;
         let lacks_entries = !matches!(why, Some(NotVoting::Intact | NotVoting::UnsyncedTail));
         let participant = Participant {
             members: &self.members.clone(),
             is_damaged: lacks_entries && !self.damage.awaits_log,
             lacks_entries,
-            has_quorum_keys: [Db::STRONG, Db::QUORUM].iter().any(|db| store.bytes(*db) > 0),
+            has_quorum_keys: self.has_quorum_keys() || self.damage.may_lack_quorum_keys,
         };
         let merged =
             self.with_strong(now, |strong, turn| strong.replicator.merge_logs(turn, participant));

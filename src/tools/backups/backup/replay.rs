@@ -169,6 +169,7 @@ impl<'a> Replayer<'a> {
             | Entry::Horizon { .. }
             | Entry::Formed { .. }
             | Entry::Gap
+            | Entry::QuorumKeys
             | Entry::Known { .. }
             | Entry::Configuration { .. }
             | Entry::Cluster { .. }
