@@ -53,6 +53,12 @@ impl Cursor {
         Self::start_of(self.segment, Scope::Previous)
     }
 
+    /// Returns the start of the current segment after this one. If there is none, the chunk is empty.
+    #[must_use]
+    pub const fn next_segment(self) -> Self {
+        Self::start_of(Seq(self.segment.0 + 1), Scope::Current)
+    }
+
     /// Returns the start of this segment.
     #[must_use]
     pub const fn rewound(self) -> Self {

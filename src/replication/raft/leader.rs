@@ -457,6 +457,7 @@ impl Leader {
                 window = peer.window_at_heartbeat(&local.log, window);
             }
             let entries = peer.take_entries(&local.log, released, window);
+            is_owing |= !entries.is_empty() && peer.is_append_full(&local.log, previous.index);
             let lacks_commit = peer.is_replicating() && peer.known_commit() < commit;
             if is_urgent
                 || !entries.is_empty()

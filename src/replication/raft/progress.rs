@@ -18,6 +18,10 @@ use base::{
 
 /// A follower that needs entries, and stores none for this many heartbeats, is sent them beyond its window.
 const STUCK_HEARTBEATS: u8 = 5;
+/// The leader's clients wait while it encodes an append. So one has about this many bytes of committed entries at
+/// most, plus [`BURST_FACTOR`] times the size of the uncommitted ones, which lets a follower catch up under any load.
+const BURST_SIZE: u64 = 512 * 1024;
+const BURST_FACTOR: u64 = 4;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Progress {
@@ -311,10 +315,11 @@ impl Progress {
             self.from_disk_after = self.next.previous();
             return self.take_from_disk(log, window);
         }
-        let mut entries = Vec::new();
+        let (mut entries, start) = (Vec::new(), self.next.previous());
         while self.is_replicating()
             && self.next <= last
             && let Some(entry) = log.entry(self.next)
+            && !self.is_append_full(log, start)
             && log.size(self.matched, self.next.previous()) < window
             && (self.matched >= log.base().index || self.has_room_after_dropped(log, window))
         {
@@ -324,6 +329,12 @@ impl Progress {
         entries
     }
 
+    /// Whether an append of the entries after `start` has no room for the next one.
+    pub(crate) fn is_append_full(&self, log: &Log, start: Index) -> bool {
+        let size_max = || BURST_SIZE + BURST_FACTOR * log.size(log.commit(), log.last().index);
+        self.next <= log.commit() && log.size(start, self.next.previous()) >= size_max()
+    }
+
     /// Whether the next entry may be sent although the follower has not acknowledged all dropped ones.
     #[cold]
     fn has_room_after_dropped(&mut self, log: &Log, window: u64) -> bool {
@@ -331,5 +342,32 @@ impl Progress {
         self.unmeasured.take_if(|(index, _)| *index <= self.matched);
         let (_, size) = *self.unmeasured.get_or_insert_with(|| (last, log.size_up_to(last)));
         log.size_up_to(last).saturating_sub(size) <= window / 2 || (is_stuck && last < self.needed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::entry::{Payload, Snapshot, Term};
+    use base::members::Members;
+
+    /// Returns how many of 100 entries of 64 KiB go into the first append, if the last `open` are not committed.
+    fn first_append_len(open: u64) -> usize {
+        let configuration = Arc::new(Members::single(1).configuration().clone());
+        let mut log = Log::new(Snapshot { last: Position::default(), configuration });
+        for _ in 0..100 {
+            log.push(Entry { term: Term(1), payload: Payload::Data(vec![0; 64 << 10].into()) });
+        }
+        log.commit_to(Index(100 - open));
+        let mut progress = Progress::new(Instant::ZERO, NodeId(1), Index(0));
+        progress.flow = Flow::Replicating;
+        progress.take_entries(&log, Index(100), u64::MAX).len()
+    }
+
+    #[test]
+    fn an_append_has_few_committed_entries_unless_many_are_uncommitted() {
+        assert_eq!([0, 2, 30, 100].map(first_append_len), [8, 16, 100, 100]);
     }
 }

@@ -1,20 +1,23 @@
 //! Finds entries in the leader's log on disk, for followers that need entries which the leader has dropped from memory.
 //!
-//! The disk has no index of the entries. So the first search of a term starts at the oldest segment, and each chunk
-//! that is read leaves a bookmark at which later searches can start. One chunk is read at a time.
+//! The disk has no index of the entries. So the first search of a term starts at the oldest segment, and reads the
+//! start of each later one until it has gone too far. Each chunk that is read leaves a bookmark at which later searches
+//! can start. One chunk is read at a time.
 
 use std::collections::BTreeMap;
 
+use super::read_pace::ReadPace;
 use crate::format::parts::Part;
 
 use base::{
     probe::{Hook, reached},
     record::NodeId,
+    time::Instant,
 };
 use log::{Chunk, Cursor};
 use raft::{Index, Position, Raft, Record, Term};
 
-/// Maximum number of bookmarks: enough for the last 4 GiB that were read.
+/// Maximum number of bookmarks. Those of the oldest entries go first.
 const BOOKMARKS_MAX: usize = 1024;
 
 /// A part of the log that the disk is to read, with [`log::read_chunk`].
@@ -29,6 +32,9 @@ pub(crate) struct LogReader {
     /// Maps an index to a cursor on disk. No log entry with that index or a higher one comes before the cursor.
     bookmarks: BTreeMap<Index, Cursor>,
     state: State,
+    pace: ReadPace,
+    /// The wanted entry for which skipping a segment has gone too far.
+    found_segment_of: Option<Index>,
     /// The term that this node led when the bookmarks were made.
     term: Option<Term>,
 }
@@ -50,20 +56,35 @@ struct Search {
     wanted: Index,
     /// The index of the bookmark at which the chunk begins.
     bookmark: Index,
+    /// Whether the chunk instead begins at the segment after the bookmark.
+    skips: bool,
 }
 
 impl LogReader {
-    /// Plans a read of `size` bytes if a follower is waiting for one. The follower that is least behind goes first.
+    /// Plans a read of up to `size_max` bytes if a follower is waiting for one. The follower that is least behind goes
+    /// first.
     #[inline]
-    pub(crate) fn plan(&mut self, raft: &Raft, size: usize) {
+    pub(crate) fn plan(&mut self, now: Instant, raft: &Raft, size_max: u64) {
         self.follow_term(raft);
+        self.pace.on_turn(now, raft.commit());
         if let Some((member, wanted)) = raft.wanted_from_disk().max_by_key(|(_, wanted)| *wanted)
             && matches!(self.state, State::Idle)
+            && self.pace.may_read(now)
         {
-            let bookmark = self.bookmarks.range(..=wanted).next_back();
-            let (bookmark, from) = bookmark.map(|(at, from)| (*at, *from)).unwrap_or_default();
-            self.state = State::Wanted(Search { member, wanted, bookmark }, LogRead { from, size });
+            let nearest = self.bookmarks.range(..=wanted).next_back();
+            let skips = nearest.is_some_and(|(at, _)| *at < wanted)
+                && self.found_segment_of != Some(wanted);
+            let (bookmark, from) = nearest.map(|(at, from)| (*at, *from)).unwrap_or_default();
+            let from = if skips { from.next_segment() } else { from };
+            let size = self.pace.next_size(now, raft.last().index, |index| raft.size_after(index));
+            let read = LogRead { from, size: size.min(size_max) as usize };
+            self.state = State::Wanted(Search { member, wanted, bookmark, skips }, read);
         }
+    }
+
+    #[inline]
+    pub(crate) const fn next_timer(&self) -> Option<Instant> {
+        self.pace.paused_until()
     }
 
     #[inline]
@@ -85,6 +106,7 @@ impl LogReader {
             return;
         }
         self.bookmarks.clear();
+        self.found_segment_of = None;
         self.state = match self.state {
             State::Idle | State::Wanted(..) => State::Idle,
             State::Reading(_) => State::Reading(None),
@@ -105,6 +127,11 @@ impl LogReader {
                     found.push(entry);
                 }
             }
+        }
+        let is_before = search.bookmark < end && end <= search.wanted;
+        if search.skips && !is_before && found.is_empty() {
+            self.found_segment_of = Some(search.wanted);
+            return;
         }
         if !chunk.entries.is_empty() {
             if self.bookmarks.len() == BOOKMARKS_MAX {

@@ -11,6 +11,7 @@
 //! | `writes` | log writes and checkpoints |
 //! | `elections` | whether a majority is electing a leader, and for how long that has failed |
 //! | `log_reader` | the search for entries on disk, for followers that are far behind |
+//! | `read_pace` | how much of the log is read at a time for them |
 //! | `merge` | the exchange of detached entries before a disaster recovery start |
 //! | `snapshots` | snapshots for followers that are still further behind |
 //! | `term_starts` | which followers have got the list by which they compare their logs with the leader's |
@@ -22,6 +23,7 @@ pub(crate) mod elections;
 pub(crate) mod log_reader;
 pub(crate) mod merge;
 pub(crate) mod raft_log;
+mod read_pace;
 pub(crate) mod replicator;
 pub(crate) mod snapshots;
 pub(crate) mod status;

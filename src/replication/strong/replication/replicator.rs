@@ -191,7 +191,7 @@ impl Replicator {
         // Two reads may be on their way to a follower.
         let size =
             (self.log.limits.log_read_size as u64).min(self.log.allowance.window.div_ceil(2));
-        self.log_reader.plan(&self.log.raft, size as usize);
+        self.log_reader.plan(self.log.now, &self.log.raft, size);
     }
 
     #[inline]
@@ -199,6 +199,7 @@ impl Replicator {
         let mut due = Earliest::NONE;
         due.maybe(self.log.holds_local_reads());
         due.maybe(self.snapshots.next_timer());
+        due.maybe(self.log_reader.next_timer());
         due.maybe(self.log.raft.next_timer());
         due.maybe(self.log.raft.next_write().filter(|due| *due > self.disk.writes_due));
         due.get()
