@@ -15,9 +15,9 @@ use base::{
 
 const NO_LEADER: &str = "no leader is elected: during a change or a disaster recovery start that takes more than a \
     majority. Start what is down. If that is gone for good: members rescue";
-const LOST_DISKS: &str = "A RESCUE CAN LOSE ACKNOWLEDGED WRITES: all that only lost or damaged disks had; and deletes \
-    may be undone. If a lost disk can be read, start its node from it instead. Otherwise repeat this with \
-    --accept-loss";
+const LOST_DISKS: &str = "A RESCUE CAN LOSE ACKNOWLEDGED WRITES: all that only lost or damaged disks had, and the \
+    writes after them; and deletes may be undone. If a lost disk can be read, start its node from it instead. Save \
+    what a damaged one has with `quorate backup --accept-loss DIR FILE`. Then repeat this with --accept-loss";
 
 /// What the databases of this node know about a membership change.
 #[derive(Clone, Copy, Debug, Default)]

@@ -6,9 +6,11 @@
 use crate::checkpoint::Checkpoint;
 use base::{
     probe::{Mutant, planted},
+    record::Db,
     time::{Instant, Millis},
 };
 use cluster::{Advice, Logs, Missing, Remedy};
+use data::store::Store;
 use jiff::Timestamp;
 use strong::Merged;
 
@@ -114,6 +116,12 @@ impl Damage {
     }
 }
 
+/// Whether a node has records that need a majority, but are not in the Raft log.
+#[inline]
+pub(crate) fn has_quorum_keys(store: &Store) -> bool {
+    [Db::STRONG, Db::QUORUM].iter().any(|db| store.bytes(*db) > 0)
+}
+
 /// Says which writes the members could not find when they merged their logs.
 pub(crate) fn describe_merge(merged: Merged) -> Logs {
     let since = |time_ms: Option<u64>| {
@@ -121,8 +129,11 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
         time.map(|time| format!(", logged since {time}")).unwrap_or_default()
     };
     let last_kept = match merged {
-        Merged::Gap { end, .. } if planted(Mutant::UnderstatesLoss) => end.0,
-        Merged::Gap { kept, .. } | Merged::UnknownEnd { kept, .. } => kept.0,
+        Merged::Gap { kept, end, .. } => {
+            let kept = if planted(Mutant::UnderstatesLoss) { end } else { kept };
+            kept.0
+        }
+        Merged::UnknownEnd { kept, .. } => kept.0,
         Merged::Complete | Merged::OnlyLog => u64::MAX,
     };
     let text = match merged {
@@ -133,7 +144,8 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
                 .into()
         }
         Merged::Gap { last, kept, end, time_ms } => format!(
-            "no disk has an intact entry {}, so going on can lose the writes in entries {} to {}{}",
+            "no disk has an intact entry {}, so going on can lose the writes in entries {} to {}{}; save those \
+             that are intact with `quorate backup --accept-loss DIR FILE` at each member",
             last.next().0,
             kept.next().0,
             end.0,

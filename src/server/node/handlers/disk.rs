@@ -264,7 +264,7 @@ impl Node {
             && (self.strong.raft().term().0 > 0 || !self.replica.old.may_go_back());
         if self.strong.replicator.has_unwritten() {
             self.supersede();
-            let has_quorum_keys = self.has_quorum_keys();
+            let has_quorum_keys = crate::damage::has_quorum_keys(&self.replica.store);
             let Engine { replicator, shard, .. } = &mut self.strong;
             let cluster = shard.committed_state().map(|state| state.assignment.cluster);
             self.group_commit.log_with(|room, out| {

@@ -5,7 +5,7 @@ use crate::{Node, damage, peers::Service};
 use base::{
     members::Votes,
     probe::{Hook, Mutant, planted, reached},
-    record::{Db, NodeId},
+    record::NodeId,
     rng::Rng,
     time::Now,
 };
@@ -141,7 +141,7 @@ impl Node {
             self.monitoring.stats.has_lossy_start = true;
             tracing::warn!(
                 "disaster recovery start complete: acknowledged writes that were on no disk are lost, \
-                 and deletes that were on no disk may be undone"
+                 as are later ones in the strong databases, and deletes that were on no disk may be undone"
             );
         }
         if self.has_shards() {
@@ -239,12 +239,6 @@ impl Node {
         }
     }
 
-    /// Whether this node has records that need a majority, but are not in the Raft log.
-    #[inline]
-    pub(crate) fn has_quorum_keys(&self) -> bool {
-        [Db::STRONG, Db::QUORUM].iter().any(|db| self.replica.store.bytes(*db) > 0)
-    }
-
     /// Merges the members' damaged logs while a disaster recovery start waits. Called before the turn of the strong
     /// databases.
     pub(crate) fn merge_logs(&mut self, now: Now) {
@@ -265,7 +259,8 @@ impl Node {
             members: &self.members.clone(),
             is_damaged: lacks_entries && !self.damage.awaits_log,
             lacks_entries,
-            has_quorum_keys: self.has_quorum_keys() || self.damage.may_lack_quorum_keys,
+            has_quorum_keys: damage::has_quorum_keys(&self.replica.store)
+                || self.damage.may_lack_quorum_keys,
         };
         let merged =
             self.with_strong(now, |strong, turn| strong.replicator.merge_logs(turn, participant));
