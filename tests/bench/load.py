@@ -27,7 +27,8 @@ class Side:
 @dataclass(frozen=True)
 class Sample:
     rate: float
-    # The p50, p99 and p99.9 in milliseconds, and the CPU time per request in microseconds.
+    # The p50, p99 and p99.9 in milliseconds, and the microseconds of CPU time per request of all servers and of the
+    # busiest one.
     costs: tuple[float, ...]
     steal: float
 
@@ -60,7 +61,7 @@ def measure(client: Path, side: Side, seconds: float, rate: float | None = None,
         # `load.c` repeats WAITAOF with a timeout of 1 ms, which Redis notices only at this frequency.
         server.ask(ports[0], "CONFIG", "SET", "hz", "500" if side.request.endswith("waitaof") else "10")
     words = [client, side.request, LOOPBACK, ",".join(str(ports[node]) for node in side.nodes), CLIENTS, seconds, KEYS]
-    cpu, ticks = server.cpu_seconds(), stolen_and_total_ticks()
+    before, ticks = server.cpu_seconds_of_each(), stolen_and_total_ticks()
     with subprocess.Popen([*map(str, words), *([str(rate)] if rate else [])], stdout=subprocess.PIPE) as load:
         try:
             if task:
@@ -71,9 +72,9 @@ def measure(client: Path, side: Side, seconds: float, rate: float | None = None,
             load.kill()
     if load.returncode:
         raise SystemExit(f"the load on {side.name} has failed")
-    stolen, total = (after - before for after, before in zip(stolen_and_total_ticks(), ticks))
+    stolen, total = (now - then for now, then in zip(stolen_and_total_ticks(), ticks))
     server.settle()
-    cpu = server.cpu_seconds() - cpu
     latencies = sorted(map(float, output.split()))
+    cpu = [(now - then) * 1e6 / len(latencies) for now, then in zip(server.cpu_seconds_of_each(), before)]
     percentiles = [latencies[int(len(latencies) * share)] for share in (0.5, 0.99, 0.999)]
-    return Sample(rate or len(latencies) / seconds, (*percentiles, cpu * 1e6 / len(latencies)), stolen / total)
+    return Sample(rate or len(latencies) / seconds, (*percentiles, sum(cpu), max(cpu)), stolen / total)

@@ -208,11 +208,16 @@ class Server:
                     raise SystemExit(f"{name} is refused: {reply!r}")
 
     def cpu_seconds(self) -> float:
-        """Returns the CPU time of all threads, and of child processes that have ended."""
-        rows = [Path(f"/proc/{one.pid}/stat").read_text().rsplit(")", 1)[1].split() for one in self.processes]
-        children = sum(int(ticks) for row in rows for ticks in row[13:15]) / os.sysconf("SC_CLK_TCK")
-        # What clock_getcpuclockid(3) returns on Linux. Ticks are too coarse for short rounds.
-        return children + sum(time.clock_gettime(~one.pid << 3 | 2) for one in self.processes)
+        return sum(self.cpu_seconds_of_each())
+
+    def cpu_seconds_of_each(self) -> list[float]:
+        """Returns for each server the CPU time of all threads, and of child processes that have ended."""
+        times = []
+        for one in self.processes:
+            row = Path(f"/proc/{one.pid}/stat").read_text().rsplit(")", 1)[1].split()
+            # What clock_getcpuclockid(3) returns on Linux. Ticks are too coarse for short rounds.
+            times.append(sum(map(int, row[13:15])) / os.sysconf("SC_CLK_TCK") + time.clock_gettime(~one.pid << 3 | 2))
+        return times
 
     def resident_bytes(self) -> int:
         return int(Path(f"/proc/{self.processes[0].pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
