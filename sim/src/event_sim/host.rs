@@ -585,7 +585,8 @@ impl World<'_> {
         self.with_recording(|recording, now_us| recording.on_turn(now_us, id, &node));
         let host = &mut self.hosts[id];
         let write = host.drive.under_way().map(|batch| (host.incarnation, batch));
-        let noticed = host.hang.check(self.net.now_us, write, &node);
+        let heartbeat_us = self.case.config.timing.heartbeat.0 * 1000;
+        let noticed = host.hang.check((self.net.now_us, heartbeat_us), write, &node);
         let spilled = host.spill.on_turn(id, &node);
         self.note_claim(noticed.and(spilled));
         self.features.add_if(Feature::Spill, node.tables().keys.cold_memory() > 0);

@@ -34,6 +34,8 @@ const LARGE_TIMES: u64 = 10;
 const VALUE_PART: u64 = 150;
 /// The least time between two measurements.
 const MEASURE_MS: u64 = 100;
+/// A leader evicts by the last limit that a follower has sent for fewer than this many measurements.
+const OLD_LIMIT_STEPS: usize = 4;
 const DB: u8 = 9;
 /// With spilling: the memory that each process has left, and the part of its limit that a value has.
 const SPILLING_ROOM: u64 = 100_000;
@@ -87,6 +89,7 @@ pub(super) fn run(world: &mut World<'_>, choice: usize, limit: u64) -> Result<()
 
     run.small_limit = large_limit;
     run.wait("go by the raised limit", |node| data_max(node) > limit)?;
+    (0..OLD_LIMIT_STEPS).try_for_each(|_| run.step())?;
     run.beside_neighbours(limit / 2, fill(3))?;
     run.world.end_incarnation(small, true);
     run.request(fill(1), "has a lower limit", |node| data_max(node) > limit)?;

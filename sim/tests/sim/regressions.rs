@@ -252,3 +252,15 @@ fn a_damaged_member_knows_the_end_of_its_log_after_another_restart() {
     let case = include_str!("regressions/checkpoint_forgets_the_end_of_a_damaged_log.json");
     assert_eq!(failure(case), None);
 }
+
+#[test]
+fn a_node_with_rare_heartbeats_has_time_to_notice_a_hung_disk() {
+    let case = include_str!("regressions/hung_disk_between_rare_heartbeats.json");
+    assert_eq!(failure(case), None);
+}
+
+#[test]
+fn an_eviction_by_the_old_limit_is_not_one_for_other_programs() {
+    let case = include_str!("regressions/eviction_by_a_limit_that_was_just_raised.json");
+    assert_eq!(failure(case), None);
+}
