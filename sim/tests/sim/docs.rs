@@ -9,30 +9,21 @@ const FOREIGN: &[&str] = &["release", "test"];
 
 /// Flags of the servers and benchmarks, which may appear only in [`FIGURES`].
 const OF_BENCHMARKS: &[&str] = &[
-    "cgroup",
-    "data",
-    "data-mib",
     "extended-redis-compatibility",
     "follower-lease",
-    "force",
     "fsync",
-    "kvrocks",
+    "gib",
     "max-memory-databases",
-    "megabytes",
-    "mib",
+    "model",
     "only",
+    "own-core",
     "postgres",
-    "process-mib",
+    "prefix",
     "quorate",
-    "read-lease",
-    "redis",
-    "requests",
     "rounds",
     "script-timeout",
     "seconds",
-    "suite",
     "tls",
-    "to",
 ];
 
 const GUIDE: &str = "docs/internals/simulator.md";
