@@ -265,7 +265,7 @@ impl LogReport {
         let (is_damaged, last) = (participant.is_damaged, log.raft.last());
         let has_recovered = log.is_started() && log.raft.promise().data_loss == DataLoss::None;
         let committed = Run { previous: log.committed(), last: log.committed() };
-        let committed = Some(committed).filter(|_| log.is_whole());
+        let committed = log.is_whole().then_some(committed);
         Self {
             last: if log.is_whole() { last } else { Position::default() },
             time_ms: log.applied.time_ms,
