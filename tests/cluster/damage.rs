@@ -137,7 +137,7 @@ fn members_wait_for_an_operator_if_a_write_has_no_intact_copy() {
     let nodes = with_two_damaged_logs([20, 20]);
     let port = nodes.ports[2].to_string();
     wait_until("word of the gap", || {
-        quorate(&["status", &port]).stdout.contains("so going on loses the writes in entries")
+        quorate(&["status", &port]).stdout.contains("so going on can lose the writes in entries")
     });
     assert!(nodes.client(2).ask("GET k0").starts_with("NOREPLICAS"));
     let (report, saved) = save(&nodes, 0, &["--accept-loss"]);
@@ -266,7 +266,7 @@ fn the_history_stands_in_for_damaged_checkpoints() {
 #[test]
 fn members_that_were_ahead_answer_reads_after_a_loss() {
     let mut nodes = with_damaged_checkpoints(3, 2, false);
-    accept_loss(&mut nodes, "so going on loses the writes in entries");
+    accept_loss(&mut nodes, "so going on can lose the writes in entries");
     assert_eq!(nodes.client(0).ask("DBSIZE"), "2");
 }
 

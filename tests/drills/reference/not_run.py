@@ -12,6 +12,7 @@ NOT_RUN = {
     "is an example for a client; tests/ecosystem/zones runs it": {"zones.md": "ioredis lettuce redisson glide"},
     "sets up another cluster; tests/network runs it": {"install.md": "three-machines-without-a-package"},
     "needs nodes with little memory; tests/cluster/slow/spill.rs sets them up": {"spilling.md": "turn-it-on"},
+    "is a benchmark, which needs control groups": {"spilling.md": "measurements"},
     "is about a server that was started as redis-server": {
         "redis-server.md": "in-place-of-redis-server in-tests several-nodes",
     },
