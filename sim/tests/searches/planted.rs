@@ -23,7 +23,6 @@ fn the_oracles_for_shards_find_planted_bugs() {
         (Mutant::AnswersBeforeCopies, "functions"),
         (Mutant::RunsAbandonedWrites, "late"),
         (Mutant::WaitIgnoresRelayed, "waited"),
-        (Mutant::ServesUnsure, "older disks"),
         (Mutant::FollowsDivergedLeader, "diverged"),
     ] {
         base::probe::plant(Some(mutant));
@@ -32,6 +31,17 @@ fn the_oracles_for_shards_find_planted_bugs() {
         });
         assert!(failures.any(|failure| failure.oracle == oracle), "{mutant:?}");
     }
+}
+
+/// Few drawn cases show this bug, so the search varies the random numbers of one that suits it.
+#[test]
+fn the_oracle_for_older_disks_finds_a_shard_that_serves_too_early() {
+    let failure = |case: &Case| run_case(case, Simulator::Event, false).failure;
+    base::probe::plant(Some(Mutant::ServesUnsure));
+    let mut cases = (0..150).map(|seed| Case { seed, ..Case::draw_shards(113, None) });
+    let found = cases.find(|case| failure(case).is_some_and(|it| it.oracle == "older disks"));
+    base::probe::plant(None);
+    assert_eq!(found.as_ref().map(failure), Some(None));
 }
 
 /// A link stalls while a message is on its way, so the leader learns of the UNSUBSCRIBE before it sends that again.
