@@ -196,7 +196,13 @@ impl Horizon {
 
     /// Whether a peer must remove its record of this version, provided that this node lacks the key.
     pub(crate) fn rejects(&self, db: Db, version: Version) -> bool {
-        version.hlc() <= self.of(db) && (db == Db::EVENTUAL || !self.is_behind())
+        version.hlc() <= self.of(db) && self.is_in_force(db)
+    }
+
+    /// Whether this node's own horizon decides about the keys that it lacks. In database 2 it does even while the node
+    /// is behind, because both halves of a partition may have deleted keys there.
+    pub(crate) fn is_in_force(&self, db: Db) -> bool {
+        db == Db::EVENTUAL || !self.is_behind()
     }
 
     /// Whether the local record of version `held` must be replaced by an older one from this peer, which happens only

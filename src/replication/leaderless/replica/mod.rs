@@ -311,7 +311,7 @@ impl Replica {
     /// Returns the horizon of a database to report to backups, or 0 if no member can hold a record that it rejects.
     pub fn reported_horizon(&self, db: Db) -> u64 {
         let hlc = self.horizon.of(db);
-        if hlc > self.watermarks.watermark().hlc && !self.horizon.is_behind() { hlc } else { 0 }
+        if hlc > self.watermarks.watermark().hlc && self.horizon.is_in_force(db) { hlc } else { 0 }
     }
 
     /// Whether this node holds no deleted record whose tombstone other members have already removed.
