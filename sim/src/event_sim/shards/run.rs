@@ -225,7 +225,7 @@ impl Run<'_> {
             // With `everysec` the member knows that it may have lost writes.
             (Some(OlderDisks::OfMember), _) if !world.case.config.disks.everysec => {
                 older_disks::repair_disks(world, &self.open)?;
-                older_disks::diverge(world, self.setup)?;
+                older_disks::diverge(world, self.setup, &self.uncommitted_ids)?;
             }
             _ => return Ok(()),
         }

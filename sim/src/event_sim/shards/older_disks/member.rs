@@ -4,7 +4,7 @@
 
 use data::command::op::Answer;
 
-use super::{POLL_INTERVAL, TIMEOUT, ask, insist, run_for, shard::owner};
+use super::{POLL_INTERVAL, TIMEOUT, UncommittedIds, ask, insist, run_for, shard::owner};
 use crate::{
     chance::Chance,
     event_sim::{
@@ -47,6 +47,7 @@ pub(in crate::event_sim::shards) fn repair_disks(
 pub(in crate::event_sim::shards) fn diverge(
     world: &mut World<'_>,
     setup: &Setup,
+    uncommitted: &UncommittedIds,
 ) -> Result<(), Failure> {
     let chance = &mut Chance::new(setup.seed, "older disks", 2);
     let tag = chance.below(setup.used_slots as u64) as usize;
@@ -54,6 +55,7 @@ pub(in crate::event_sim::shards) fn diverge(
     let ahead = chance.below(3) as usize;
     let all @ [holder, copied, absent] = [0, 1, 2].map(|role| first + (role + ahead) % 3);
     world.log(format_args!("n{copied} will vote with an older disk, while n{holder} is down"));
+    let has_only_tried = uncommitted.has_only_tried(world, first);
     world.raft_log(first).is_off = true;
     world.acl_files.is_rolled_back |= first == 0;
     world.go_down(absent, true);
@@ -81,6 +83,9 @@ pub(in crate::event_sim::shards) fn diverge(
 
     let (chosen, value) = chance.pick(&[(holder, "earlier"), (absent, "later")]);
     continue_from(world, chosen);
+    if has_only_tried {
+        go_on_alone(world, chosen, &key)?;
+    }
     for node in all {
         let answer = insist(world, (node, 0), &format!("GET {key}"))?;
         if !matches!(&answer, Answer::Bulk(text) if **text == *value.as_bytes()) {
@@ -135,4 +140,21 @@ fn continue_from(world: &mut World<'_>, chosen: usize) {
     nodes.clone().filter(|node| *node != chosen).for_each(|node| world.hosts[node].drive.wipe());
     world.hosts[chosen].cold_start = true;
     nodes.for_each(|node| world.come_up(node));
+}
+
+/// Sends SHARDS RECOVER for as long as the cluster asks for it. A directory shows that it has had a shard state, but not
+/// whether that was committed. So after a loss even a first SHARDS ADD that has failed closes the cluster (S13).
+fn go_on_alone(world: &mut World<'_>, node: usize, key: &str) -> Result<(), Failure> {
+    let (request, end) = (format!("GET {key}"), world.now_us() + TIMEOUT);
+    while world.now_us() < end {
+        match (ask(world, (node, 0), &request)?, world.leader_of(node)) {
+            (Some(Answer::Error(why)), Some(leader)) if why.contains("SHARDS RECOVER") => {
+                ask(world, (leader, 0), "SHARDS RECOVER")?;
+            }
+            (Some(Answer::Error(_)) | None, _) => {}
+            _ => break,
+        }
+        run_for(world, 20 * POLL_INTERVAL)?;
+    }
+    Ok(())
 }

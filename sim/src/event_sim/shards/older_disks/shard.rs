@@ -49,6 +49,11 @@ impl UncommittedIds {
             self.0.remove(&(nodes.start, (committed.assignment.cluster, committed.me)));
         }
     }
+
+    /// Whether the cluster that begins with the node `first` has logged a shard state, but has never had one committed.
+    pub(super) fn has_only_tried(&self, world: &World<'_>, first: usize) -> bool {
+        self.0.iter().any(|(node, _)| *node == first) && logged_ids(world, first).is_empty()
+    }
 }
 
 /// The disks of all members of a shard at one moment.
