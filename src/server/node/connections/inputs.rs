@@ -97,6 +97,16 @@ impl LargeInputs {
         clients.map(|client| client.connection.unparsed_room()).sum()
     }
 
+    /// Returns the clients that wait with an input buffer that is mostly empty. An earlier request may have filled it,
+    /// so it may be resident although it counts as [unfilled](Self::unfilled), and no claim covers it.
+    pub(super) fn waiting_with_room(&self, table: &Table<Client>) -> Vec<LinkId> {
+        let has_room = |Client { input, connection, .. }: &Client| {
+            *input == InputState::Waiting && connection.unparsed_room() > connection.unparsed()
+        };
+        let links = self.queue.iter().map(|input| input.link);
+        links.filter(|link| table.get(*link).is_some_and(has_room)).collect()
+    }
+
     /// Decides which requests are read in the next turn. Also returns the clients whose request must be refused.
     pub(super) fn admit(
         &mut self,

@@ -171,6 +171,9 @@ impl Connections {
         for link in refused {
             self.run(now, link, |client| client.connection.refuse_unfinished(error, &limits));
         }
+        for link in self.large_inputs.waiting_with_room(&self.table) {
+            self.change(link, |client| client.connection.free_unparsed_room());
+        }
         admission
     }
 

@@ -323,9 +323,14 @@ impl Connection {
     pub(crate) fn free_spare(&mut self) {
         self.replies.free_spare();
         if self.tail.capacity() > 2 * self.need.max(self.tail.len()) {
-            let spacious = std::mem::take(&mut self.tail);
-            self.tail.extend(spacious.pending());
+            self.free_unparsed_room();
         }
+    }
+
+    /// Shrinks the input buffer to the bytes that have arrived.
+    pub(crate) fn free_unparsed_room(&mut self) {
+        let spacious = std::mem::take(&mut self.tail);
+        self.tail.extend(spacious.pending());
     }
 
     /// Returns the number of bytes that were received but not executed yet.

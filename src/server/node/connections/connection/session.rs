@@ -190,8 +190,12 @@ impl Connection {
 
     /// Sets the login. The owner calls this when the connection opens, and when users have changed.
     pub fn set_login(&mut self, login: Login) {
-        // An unfinished request is checked against the limits of the new login.
-        (self.login, self.need) = (login, 0);
+        // A client that is logged out has lower limits, against which its unfinished request must be checked again. Any
+        // other request keeps its announced size, on which its admission depends (P2).
+        if matches!(login, Login::Nobody) {
+            self.need = 0;
+        }
+        self.login = login;
     }
 
     /// Runs [`User::check`], and for a SELECT also checks that the user may use the selected database.

@@ -297,3 +297,15 @@ proptest::proptest! {
         assert_eq!(pair.end(), expected);
     }
 }
+
+#[test]
+fn an_unfinished_request_keeps_its_size_unless_its_client_is_logged_out() {
+    let mut pair = Pair::new(LIMITS);
+    pair.send(b"*2\r\n$4\r\nECHO\r\n$2000\r\nabc");
+    let size = pair.connection.incoming();
+    assert!(size > 2000);
+    pair.connection.set_login(Login::Default);
+    assert_eq!(pair.connection.incoming(), size);
+    pair.connection.set_login(Login::Nobody);
+    assert_eq!(pair.connection.missing(), 0, "the next byte has it parsed again");
+}
