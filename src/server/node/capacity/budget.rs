@@ -392,6 +392,12 @@ impl Budget {
         self.room() as usize / 8
     }
 
+    /// Returns the bytes that are read from all clients together without an admission. One read may become one batch,
+    /// which the leader receives and every member logs, so the smallest member decides (P1).
+    pub(crate) fn small_input_room(&self) -> usize {
+        self.smallest_room() as usize / 8
+    }
+
     pub(crate) fn read_min(&self) -> usize {
         READ_MIN.min(self.limit / READ_MIN_PART) as usize
     }

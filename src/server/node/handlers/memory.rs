@@ -246,7 +246,7 @@ impl Node {
     fn admit_inputs(&mut self, now: Now) -> Admission {
         let evictable = if self.clients.table.has_large_inputs() { evictable(self) } else { 0 };
         let (budget, table) = (&self.capacity.budget, &mut self.clients.table);
-        table.set_room(budget.free() as usize, budget.client_share(), budget.read_min());
+        table.set_room(budget.free() as usize, budget.small_input_room(), budget.read_min());
         if !table.has_large_inputs() {
             return Admission::default();
         }
