@@ -12,32 +12,29 @@ pub struct Protocol(pub u16);
 
 impl Protocol {
     /// The oldest version that this release talks to.
-    pub const OLDEST: Self = Self(21);
-    pub const NEWEST: Self = Self(22);
+    pub const OLDEST: Self = Self(22);
+    pub const NEWEST: Self = Self(23);
 
     /// Returns the error for a node whose version is unknown, but below [`Protocol::OLDEST`].
     #[must_use]
     pub fn too_old(node: &str) -> String {
-        let way = roll_or_stop("one release at a time, up to quorate 0.3.0");
-        format!("{node} runs a release that is too old; {way}")
+        format!("{node} runs a release that is too old; {}", roll_or_stop(EACH_RELEASE))
     }
 
     /// Returns what an operator should do about a node of this version, which is below [`Protocol::OLDEST`].
     #[must_use]
     pub fn way_to_upgrade(self) -> String {
-        match self.0 {
-            20.. => roll_or_stop("to quorate 0.3.0"),
-            19 => roll_or_stop("to quorate 0.2.0, then to 0.3.0"),
-            // No numbered release talks to these versions.
-            ..=18 => "stop all nodes of all shards, and start them with this release".to_owned(),
-        }
+        roll_or_stop(if self.0 >= Self::OLDEST.0 - 1 { "" } else { EACH_RELEASE })
     }
 }
 
+/// The way from a release that is more than one step behind.
+const EACH_RELEASE: &str = "one release at a time, up ";
+
 fn roll_or_stop(steps: &str) -> String {
     format!(
-        "upgrade all nodes of all shards {steps}, and then to this release; or stop them all, and start them with \
-         this release"
+        "upgrade all nodes of all shards {steps}to quorate 0.4.0, and then to this release; or stop them all, and \
+         start them with this release"
     )
 }
 

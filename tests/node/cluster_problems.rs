@@ -93,7 +93,7 @@ fn a_broken_link_between_two_others_is_listed_but_not_as_their_health() {
 }
 
 #[test]
-fn a_member_of_the_last_release_reports_its_problems_and_is_told_none_about_others() {
+fn a_member_of_the_last_release_exchanges_problems_with_the_others() {
     let mut three = Three::new();
     let [leader, old, other] = three.nodes;
     three.cluster.set_protocol(old, Protocol::OLDEST);
@@ -104,7 +104,8 @@ fn a_member_of_the_last_release_reports_its_problems_and_is_told_none_about_othe
     run(&mut three, 4000);
     let name = names(&three)[1].clone();
     assert_eq!(listed(&mut three, 0, "data_damaged"), [json!([name])], "at n{leader}");
-    assert_eq!(listed(&mut three, 1, "member_down"), [json!([name])]);
+    let reporters = listed(&mut three, 1, "member_down");
+    assert_eq!(reporters[0].as_array().map(Vec::len), Some(2), "{reporters:?}");
 }
 
 #[test]

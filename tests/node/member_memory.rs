@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{limits::Limits, probe::Mutant, protocol::Protocol};
+use base::{limits::Limits, probe::Mutant};
 use data::store::spill::{MemoryScratch, SpillFile, SpillSizes};
 use node::{Measured, SpillOptions};
 use serde_json::Value;
@@ -277,24 +277,6 @@ fn the_smallest_member_of_a_full_cluster_stays_through_restarts() {
             })
         })
     });
-}
-
-#[test]
-fn the_smallest_limit_applies_until_all_members_are_upgraded() {
-    let (mut members, [leader, old, small]) = Members::three("noeviction");
-    members.stage.kill(old);
-    members.stage.cluster.set_protocol(old, Protocol(21));
-    members.start(old);
-    members.run(3000);
-    assert_eq!(members.write(leader, 0..140), 140);
-    members.set_limit(small, SMALL);
-    assert!(members.is_ready(small) && members.write(leader, 140..150) == 0);
-
-    members.stage.kill(old);
-    members.stage.cluster.set_protocol(old, Protocol::NEWEST);
-    members.start(old);
-    members.run(3000);
-    assert!(!members.is_ready(small) && members.write(leader, 140..150) == 10);
 }
 
 #[test]

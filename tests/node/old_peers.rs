@@ -13,7 +13,7 @@ use node::{
 
 use crate::stage::Stage;
 
-const TOO_OLD: Protocol = Protocol(20);
+const TOO_OLD: Protocol = Protocol(21);
 
 fn restart(stage: &mut Stage, node: usize, protocol: Protocol) {
     stage.cluster.crash(node);
@@ -74,20 +74,14 @@ fn refusal(version: Protocol) -> String {
 
 #[test]
 fn the_refusal_of_a_hello_names_the_way_to_upgrade() {
-    let stop = "; stop all nodes of all shards, and start them with this release";
-    for (version, way) in [
-        (
-            20,
-            "; upgrade all nodes of all shards to quorate 0.3.0, and then to this release; or stop",
-        ),
-        (19, "; upgrade all nodes of all shards to quorate 0.2.0, then to 0.3.0, and then to this"),
-        (18, stop),
-        (13, stop),
-        (9, stop),
-    ] {
+    let one_step =
+        "; upgrade all nodes of all shards to quorate 0.4.0, and then to this release; or stop";
+    let each =
+        "; upgrade all nodes of all shards one release at a time, up to quorate 0.4.0, and then";
+    for (version, way) in [(21, one_step), (20, each), (13, each), (9, each)] {
         let refusal = refusal(Protocol(version));
         let versions = format!(
-            "localhost:9001 uses version {version} of the protocol between nodes, and localhost:9000 uses version 22"
+            "localhost:9001 uses version {version} of the protocol between nodes, and localhost:9000 uses version 23"
         );
         assert!(refusal.contains(&format!("{versions}{way}")), "{refusal}");
     }
@@ -127,16 +121,4 @@ fn check_shard_is_refused(version: Protocol) {
     restart(&mut stage, 1, Protocol::OLDEST);
     assert_eq!(stage.ask(1, "SET K0a 1"), "+OK");
     assert!(!ask_in_full(&mut stage, 0, "STATUS").contains("too old"));
-}
-
-#[test]
-fn subkey_notifications_are_refused_until_all_members_know_them() {
-    let mut stage = Stage::new(1, 3);
-    let [old, other] = stage.followers(0);
-    restart(&mut stage, old, Protocol(21));
-    let refusal = ask_in_full(&mut stage, other, "CONFIG SET notify-keyspace-events ETh");
-    assert!(refusal.contains("finish the upgrade first"), "{refusal}");
-    assert_eq!(stage.ask(other, "CONFIG SET notify-keyspace-events Eh"), "+OK");
-    restart(&mut stage, old, Protocol::NEWEST);
-    assert_eq!(stage.ask(other, "CONFIG SET notify-keyspace-events ETh"), "+OK");
 }

@@ -1,6 +1,6 @@
 //! Clients that follow one of three nodes with PSYNC or SYNC. The simulator checks the stream under faults.
 
-use base::{protocol::Protocol, time::Millis};
+use base::time::Millis;
 use data::rdb;
 
 use super::three::{Three, words};
@@ -300,16 +300,10 @@ fn a_dump_is_refused_for_keys_that_only_other_members_have() {
 }
 
 #[test]
-fn a_dump_needs_no_answer_from_a_member_that_is_down_or_older() {
+fn a_dump_needs_no_answer_from_a_member_that_is_down() {
     let mut three = Three::new();
     three.cluster.crash(three.nodes[2]);
     assert!(answer_to(&mut three, 1, DUMPS[0]).starts_with('$'));
-    three.cluster.set_protocol(three.nodes[2], Protocol(21));
-    three.cluster.restart(three.nodes[2]);
-    three.cluster.advance(Millis(3000));
-    for node in [1, 2] {
-        assert!(answer_to(&mut three, node, DUMPS[0]).starts_with('$'));
-    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Members with `max-spill` (`docs/internals/memory.md#spilling`). The limits are scaled down.
 
-use base::{probe::Mutant, protocol::Protocol};
+use base::probe::Mutant;
 
 use crate::{
     member_memory::{LARGE, Members, SMALL},
@@ -182,17 +182,6 @@ fn the_smallest_max_spill_applies_and_is_named() {
             assert!(are_named || !is_limited);
             is_limited
         });
-    }
-}
-
-#[test]
-fn a_member_of_the_earlier_release_spills_nothing() {
-    for limit in LIMITS {
-        let (mut members, [leader, old, _]) = three("noeviction", limit, [SPILL; 3]);
-        members.stage.cluster.set_protocol(old, Protocol(21));
-        restart_with(&mut members, limit, old, 0);
-        members.run(3000);
-        assert!((110..125).contains(&members.write(leader, 0..200)), "{limit:?}");
     }
 }
 

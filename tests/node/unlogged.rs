@@ -1,6 +1,6 @@
 //! Writes at a follower that change nothing, such as those of idle workers, are answered without a log entry.
 
-use base::{probe::Mutant, protocol::Protocol, time::Millis};
+use base::{probe::Mutant, time::Millis};
 use harness::cluster::{Cluster, Setup};
 
 use crate::three::{Three, holds_but_not_with};
@@ -26,15 +26,6 @@ fn entries_of_idle_worker(three: &mut Three) -> u64 {
 #[test]
 fn an_idle_worker_adds_no_entry() {
     assert_eq!(entries_of_idle_worker(&mut Three::new()), 0);
-}
-
-#[test]
-fn a_follower_of_the_last_release_gets_its_replies_in_the_log() {
-    let mut three = Three::new();
-    three.cluster.set_protocol(three.nodes[1], Protocol(21));
-    three.restart(1);
-    three.cluster.advance(Millis(3000));
-    assert_eq!(entries_of_idle_worker(&mut three), 20);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct Spill {
     /// The most bytes in a page of several records. The other units of spilling follow from it.
     pub page_size: usize,
-    /// By node. A node without an entry spills nothing, and neither does one that runs the earlier release.
+    /// By node. A node without an entry spills nothing.
     pub nodes: Vec<Option<SpillingNode>>,
     /// What follows the other checks of the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -16,7 +16,7 @@ use crate::{
     node_config::{MASTER_NAME, member_config, port_of},
     trace::EventKind,
 };
-use base::{members::Members, protocol::Protocol, record::Db};
+use base::{members::Members, record::Db};
 use data::command::parameters::{Settings, Zone};
 use log::{
     Appender, Batch, CheckpointWriter, Chunk, Disk as _, DiskError, Entry, Extent, Home, Loss,
@@ -481,10 +481,9 @@ impl World<'_> {
     }
 
     fn new_node(&mut self, id: usize, config: NodeConfig) -> Box<Node> {
-        let can_spill = config.protocol >= Protocol(22);
         let mut node = Box::new(Node::new(config, self.now(id)));
         let spill = &mut self.hosts[id].spill;
-        spill.file = if can_spill { spill.enable(&mut node) } else { None };
+        spill.file = spill.enable(&mut node);
         let has_cluster_clients = self.case.shards.as_ref().is_some_and(|it| it.has_cluster_ports);
         if self.case.config.has_cluster_ports
             || has_cluster_clients

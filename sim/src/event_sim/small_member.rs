@@ -6,7 +6,7 @@
 //!
 //! With [`forget_spill`], all members have the same memory, and differ in `max-spill` instead.
 
-use base::{protocol::Protocol, record::Version};
+use base::record::Version;
 use data::{
     command::{
         eviction::{Order, Policy},
@@ -54,20 +54,15 @@ struct Run<'w, 'c> {
     left: u64,
 }
 
-/// Whether the cluster is one shard of at least three members that all run, with the rules for small members.
+/// Whether the cluster is one shard of at least three members that all run.
 pub(super) fn is_possible(world: &World<'_>) -> bool {
-    let (case, is_new) = (world.case, |id: usize, ahead| {
-        world.case.config.protocol(id, world.hosts[id].incarnation + ahead) >= Protocol(22)
-    });
+    let case = world.case;
     let is_plain = case.cluster_size() == world.hosts.len()
         && case.shards.is_none()
         && case.config.core.len() == world.hosts.len();
-    let is_fit = |(id, node): (usize, &Node)| {
+    let is_fit = |(_, node): (usize, &Node)| {
         let configuration = node.members().configuration();
-        is_new(id, 0)
-            && is_new(id, 1)
-            && !configuration.is_changing()
-            && configuration.members.len() == world.members().count()
+        !configuration.is_changing() && configuration.members.len() == world.members().count()
     };
     is_plain && world.members().count() >= 3 && world.members().all(is_fit)
 }

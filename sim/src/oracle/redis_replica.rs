@@ -105,8 +105,7 @@ impl DumpRequest {
                 let may_have_keys = all.any(|(db, op)| matches!(db, 1 | 2) && !op.is_read());
                 (!may_have_keys).then(|| "a refusal for weaker keys that nobody has written".into())
             }
-            // A member of the oldest protocol can't be asked.
-            DumpAnswer::Served if case.config.has_old_nodes() || !self.no_data_lost => None,
+            DumpAnswer::Served if !self.no_data_lost => None,
             DumpAnswer::Served => {
                 let is_earlier = |entry: &&Entry| entry.end_us.is_some_and(|us| us < self.asked_us);
                 let sets = history.iter().filter(is_earlier).filter(|entry| {

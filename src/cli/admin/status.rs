@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::{
-    Remote,
-    replies::{self, problems::ClusterProblem},
-};
+use client::{Remote, replies};
 use tool::{
     Failure,
     output::{escape_controls, print},
@@ -57,9 +54,6 @@ impl Status {
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
         let text = fetch_status(&mut remote, request)?;
         print(format_args!("{}\n", text.trim_end()));
-        if is_of_earlier_release(&text) {
-            print_problems_of_others(&mut remote);
-        }
         let node = &remote.address;
         let (is_reached, critical) = if self.json {
             let status: replies::Status =
@@ -80,22 +74,5 @@ impl Status {
             return Err(Failure::Remote(format!("{node} refuses requests: {critical}")));
         }
         Ok(())
-    }
-}
-
-/// Whether a reply to STATUS lacks the problems of the other nodes. Earlier releases always print the line `log`, and
-/// later ones when they list a problem.
-fn is_of_earlier_release(text: &str) -> bool {
-    let lines = || text.lines().filter_map(|line| line.split_once(' '));
-    lines().any(|(label, _)| label == "log")
-        && !lines().any(|(_, rest)| ClusterProblem::parse(rest.trim_start()).is_some())
-}
-
-/// Prints the problems that other nodes have reported to this one, if the user may run STATUSJSON.
-fn print_problems_of_others(remote: &mut Remote) {
-    let json = fetch_status(remote, "STATUSJSON").unwrap_or_default();
-    let Ok(status) = serde_json::from_str::<replies::Status>(&json) else { return };
-    for listed in status.all_problems().iter().filter(|it| it.nodes != [status.node.as_str()]) {
-        print(format_args!("problem    {listed}\n"));
     }
 }

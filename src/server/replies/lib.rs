@@ -8,8 +8,8 @@ pub mod problems;
 
 use serde::{Deserialize, Serialize};
 
+use problems::ClusterProblem;
 pub use problems::Problem;
-use problems::{ClusterProblem, merge};
 
 /// Returns a reply as one line of JSON, with the keys in alphabetical order.
 pub fn to_line(reply: &impl Serialize) -> String {
@@ -25,43 +25,12 @@ pub struct Status {
     pub can_stop: Option<CanStop>,
     /// The problems of the reporting node.
     pub problems: Vec<Problem>,
-    /// The problems of all nodes. `None` from an earlier release.
-    pub cluster_problems: Option<Vec<ClusterProblem>>,
-    /// Only read: a node writes the whole of it as [`page::Page::nodes`].
-    #[serde(default, skip_serializing)]
-    pub nodes: Vec<NodeReport>,
+    /// The problems of all nodes.
+    #[serde(default)]
+    pub cluster_problems: Vec<ClusterProblem>,
     pub members: Vec<MemberHealth>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardList>,
-}
-
-/// The part of an entry of `nodes` in the status that has the node's problems.
-#[derive(Clone, Debug, Deserialize)]
-pub struct NodeReport {
-    name: String,
-    report: Option<Reported>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct Reported {
-    problems: Vec<Problem>,
-}
-
-impl Status {
-    /// Returns the problems of the cluster. For an earlier release they are merged from the reports of the nodes.
-    pub fn all_problems(&self) -> Vec<ClusterProblem> {
-        if let Some(list) = &self.cluster_problems {
-            return list.clone();
-        }
-        let shards = self.shards.iter().flat_map(|list| &list.shards);
-        let down = self.members.iter().filter(|member| !member.up).map(|member| &member.name);
-        let down = Vec::from_iter(down.chain(shards.flat_map(|shard| &shard.unreachable)));
-        let others =
-            self.nodes.iter().filter(|it| it.name != self.node && !down.contains(&&it.name));
-        let others = others.filter_map(|it| Some((&it.name, &it.report.as_ref()?.problems)));
-        let all = [(&self.node, &self.problems)].into_iter().chain(others);
-        merge(all.flat_map(|(node, list)| list.iter().map(move |it| (node.as_str(), it.clone()))))
-    }
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -240,21 +209,4 @@ pub struct CrossSlotKind {
     pub what: String,
     pub count: u64,
     pub keys: Vec<String>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_list_of_an_earlier_release_has_the_reports_of_the_members_that_are_up() {
-        let report = r#""report": { "problems": [{ "name": "disk_low", "text": "x" }] }"#;
-        let status = format!(
-            r#"{{ "node": "a", "majority": {{}}, "problems": [],
-                "members": [{{ "name": "b", "up": true }}, {{ "name": "c", "up": false }}],
-                "nodes": [{{ "name": "a", {report} }}, {{ "name": "b", {report} }}, {{ "name": "c", {report} }}] }}"#
-        );
-        let listed = serde_json::from_str::<Status>(&status).unwrap().all_problems();
-        assert_eq!(Vec::from_iter(listed.iter().map(ToString::to_string)), ["disk_low at b: x"]);
-    }
 }

@@ -5,17 +5,13 @@ use std::{io, time::Instant};
 
 use client::{
     Connection, Info, Peer, Value,
-    replies::{MemberHealth, Moves, Problem, ShardList, Status, problems::ClusterProblem},
+    replies::{MemberHealth, Moves, ShardList, Status, problems::ClusterProblem},
 };
 
 /// The consistency levels.
 pub(super) const LEVELS: [&str; 3] = ["strong", "quorum", "eventual"];
 /// Minimum number of seconds between two samples for a rate to be computed.
 const SECONDS_MIN: f64 = 0.04;
-
-/// The labels of the lines in STATUS that are always problems, in a release that does not list those of the cluster.
-const EARLIER_LABELS: &str = "busy clock damage databases disk displaced diverged fenced files indexes memory outage \
-    promoted shards stuck warning zones";
 
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
@@ -97,27 +93,11 @@ impl Sample {
 
     /// Returns the problems of the cluster as this node lists them.
     pub(super) fn cluster_problems(&self) -> Vec<ClusterProblem> {
-        let own = |problem| ClusterProblem {
-            problem,
-            nodes: self.name().into_iter().map(str::to_owned).collect(),
-        };
         if let Some(status) = &self.status {
-            return status.all_problems();
+            return status.cluster_problems.clone();
         }
         let lines = self.status_text.lines().filter_map(|line| line.split_once(' '));
-        let parse = |(label, rest): (&str, &str)| {
-            let (name, text) = (label.to_owned(), rest.trim().to_owned());
-            let is_problem = EARLIER_LABELS.split(' ').any(|known| known == label);
-            ClusterProblem::parse(&text)
-                .or_else(|| is_problem.then(|| own(Problem { name, critical: false, text })))
-        };
-        lines.filter_map(parse).collect()
-    }
-
-    /// Whether the node's problems have their real names, and not just the labels of an earlier release's lines.
-    pub(super) fn names_problems(&self) -> bool {
-        let mut lines = self.status_text.lines().filter_map(|line| line.split_once(' '));
-        self.status.is_some() || lines.any(|(_, rest)| ClusterProblem::parse(rest.trim()).is_some())
+        lines.filter_map(|(_, rest)| ClusterProblem::parse(rest.trim())).collect()
     }
 
     /// The id of the node's shard, or `None` if the cluster has only one.
@@ -241,26 +221,17 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn problems_are_known_with_and_without_the_status_and_from_an_earlier_release() {
+    fn problems_are_known_with_and_without_the_status() {
         let full = sample(Instant::now(), 1, 1);
         let limited =
             |text: &str| Sample { status: None, status_text: text.into(), ..full.clone() };
-        let mut earlier = full.clone();
-        earlier.status.as_mut().unwrap().cluster_problems = None;
         let stuck = "stuck at localhost:9000: something is in the way";
         let shared = "newer at localhost:9000, localhost:9001: new";
         let lines =
             format!("copy       at most 1 s old\nstuck      {stuck}\nproblem    {shared}\n");
-        let earlier_lines =
-            "stuck      something is in the way\ndamage     x\nlog        2 entries\n";
-        for (sample, second) in [
-            (full.clone(), shared),
-            (limited(&lines), shared),
-            (earlier, "newer at localhost:9000: new"),
-            (limited(earlier_lines), "damage at localhost:9000: x"),
-        ] {
+        for sample in [full.clone(), limited(&lines)] {
             let listed = Vec::from_iter(sample.cluster_problems().iter().map(ToString::to_string));
-            assert_eq!(listed, [stuck, second]);
+            assert_eq!(listed, [stuck, shared]);
             assert_eq!(sample.stuck().as_deref(), Some("something is in the way"));
         }
     }

@@ -218,15 +218,10 @@ fn moves(all: &[NodeView<'_>]) -> Option<String> {
     all.iter().find_map(|view| view.sample()?.moves())
 }
 
-/// Merges the lists of all nodes, which differ if the cluster is split. A node that answers speaks for itself,
-/// unless only the others know the names of its problems.
+/// Merges the lists of all nodes, which differ if the cluster is split. A node that answers speaks for itself.
 fn cluster_problems(all: &[NodeView<'_>]) -> Vec<ClusterProblem> {
-    let samples = || all.iter().filter_map(NodeView::sample);
-    let named = samples().filter(|sample| sample.names_problems());
-    let relayed = Vec::from_iter(named.flat_map(Sample::cluster_problems).flat_map(|it| it.nodes));
-    let is_relayed = |sample: &Sample| relayed.iter().any(|node| sample.name() == Some(node));
-    let asked = samples().filter(|sample| sample.names_problems() || !is_relayed(sample));
-    let lists = Vec::from_iter(asked.map(|sample| (sample.name(), sample.cluster_problems())));
+    let samples = all.iter().filter_map(NodeView::sample);
+    let lists = Vec::from_iter(samples.map(|sample| (sample.name(), sample.cluster_problems())));
     let answers = |node: &str| lists.iter().any(|(name, _)| *name == Some(node));
     let reports = lists.iter().flat_map(|(reporter, list)| {
         let each = list.iter().flat_map(|it| it.nodes.iter().map(|node| (&**node, &it.problem)));

@@ -110,7 +110,7 @@ frames! {
         62 Relay { id: u64, key: &'a [u8] as Rest },
         /// Asks for the clients that have a name.
         80 ListClients { id: u64 },
-        /// Asks whether the receiver has keys in the weaker databases. Since protocol 22.
+        /// Asks whether the receiver has keys in the weaker databases.
         78 AskWeakerKeys { id: u64 },
         /// CLIENT PAUSE: the receiver is to hold its clients' writes, or `all` their requests.
         93 Pause { id: u64, ms: u64, all: bool },
@@ -128,7 +128,7 @@ frames! {
         /// eviction policy, whether that may evict from the strong databases, and whether the sender reports its true
         /// role. It gets no answer.
         133 Settings { says_redis: bool, has_policy: bool, evicts_strong: bool, true_roles: bool },
-        /// From protocol 22 on: the size at which the data must stop growing, because other programs use the memory of
+        /// The size at which the data must stop growing, because other programs use the memory of
         /// the sender's container or machine, or `u64::MAX`. It gets no answer.
         150 GrowthMax { size: u64 },
         /// CLIENT KILL with SCOPE CLUSTER. `options` are encoded as a [`Stored`](base::proto::Stored).
@@ -240,7 +240,7 @@ frames! {
         56 Logged { last: u64 },
         /// The version of the last flush that the sender knows.
         44 Flushed { db: Db, version: Version },
-        /// From protocol 22 on, before a `Welcome`, after a `Joined`, and regularly from the dialer: the limit of the
+        /// Before a `Welcome`, after a `Joined`, and regularly from the dialer: the limit of the
         /// sender's process, its `max-memory` and `max-spill`, the last entry that it has applied, the size of its
         /// data, and which of the two it finds too small for the cluster's data. If one is, no `Welcome` follows.
         140 MemoryUsage {

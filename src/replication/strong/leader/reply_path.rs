@@ -197,7 +197,7 @@ impl ReplyPath {
         log: &RaftLog,
         begin: Range<usize>,
     ) -> Option<RequestId> {
-        let Self::Follower { id, member, is_behind: false, .. } = *self else { return None };
+        let Self::Follower { id, is_behind: false, .. } = *self else { return None };
         let requests = job.remote_requests()?;
         let is_reply = |change: Option<Change<'_>>| match change {
             Some(Change::Note(note)) => matches!(Note::decode(note), Some(Note::Reply(_))),
@@ -205,7 +205,6 @@ impl ReplyPath {
         };
         let writes_keys = |at| requests.may_write(at) && !requests.called(at).keys.is_empty();
         let is_unlogged = begin.start == 0
-            && log.know_unlogged.contains(member)
             && Change::all(&log.entry[begin.end..]).all(is_reply)
             && !replies.is_empty()
             && replies.failures.is_empty()

@@ -82,8 +82,6 @@ pub struct RaftLog {
     pub(crate) reading_replies: Votes,
     /// The followers that have Pub/Sub subscribers, and so wait for the commit of each entry with a message.
     pub(crate) subscribed: Votes,
-    /// The members that understand a [`Note::Unlogged`].
-    pub(crate) know_unlogged: Votes,
     /// The members that Redis replicas follow, and so wait for the commit of each entry.
     followed: Votes,
     /// When [`RaftLog::propagates`] ends, if no member is followed any more.
@@ -134,7 +132,6 @@ impl RaftLog {
             awaiting: Votes::default(),
             reading_replies: Votes::default(),
             subscribed: Votes::default(),
-            know_unlogged: Votes::default(),
             followed: Votes::default(),
             propagates_until: None,
             size_hint: 0,

@@ -19,16 +19,12 @@ use crate::{
 use base::{
     limits::{Limits, Timing},
     members::{Configuration, Members, Votes},
-    protocol::Protocol,
     record::{NodeId, Version},
     rng::Rng,
     time::{Earliest, Instant},
 };
 use data::{command::eviction::Policy, store::strong::Tables};
 use raft::{DataLoss, Fitness, Index, Salvage, Term};
-
-/// The first protocol in which a forwarded batch may be left out of the log.
-const HAS_UNLOGGED: Protocol = Protocol(22);
 
 /// The log of this member, with its disk and its links to the other members.
 #[derive(Clone, Debug, Hash)]
@@ -212,15 +208,6 @@ impl Replicator {
     #[inline]
     pub const fn connected(&self) -> Votes {
         self.connected
-    }
-
-    /// Handles a member's hello. `protocol` is the newest that both speak.
-    pub fn handle_protocol(&mut self, member: NodeId, protocol: Protocol) {
-        let knowing = &mut self.log.know_unlogged;
-        knowing.retract(member);
-        if protocol >= HAS_UNLOGGED {
-            knowing.add(member);
-        }
     }
 
     pub(crate) fn on_connected(&mut self, member: NodeId) {

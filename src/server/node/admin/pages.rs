@@ -125,8 +125,7 @@ fn status(node: &Node, now: Now, problems: &[Problem]) -> Status {
         majority: Majority { reached: voters >= needed, voters, needed },
         can_stop: Some(CanStop { safe: reason.is_none(), reason }),
         problems: problems.iter().map(Into::into).collect(),
-        cluster_problems: Some(with_own(node, now, problems)),
-        nodes: Vec::new(),
+        cluster_problems: with_own(node, now, problems),
         members: members(node, now),
         shards: shard_report(node, now).map(|report| report.list()),
     }

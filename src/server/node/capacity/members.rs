@@ -140,8 +140,6 @@ pub(crate) struct Own {
     /// The bytes of the entries that are not applied yet, such as the first pieces of a large one.
     pub(crate) unapplied: u64,
     pub(crate) quorums: Quorums,
-    /// Whether some member runs a release that always goes by the smallest limit.
-    pub(crate) has_earlier_release: bool,
 }
 
 /// Whether a member is too small.
@@ -215,12 +213,6 @@ impl MemberMemory {
             peer.measured = None;
         }
         (peer.limits, peer.free) = (limits, peer.free.filter(|_| limits.process > 0));
-    }
-
-    /// Notes that a peer runs a release without `max-spill`, whatever it has reported before.
-    pub(crate) fn on_earlier_release(&mut self, peer: NodeId) {
-        let limits = &mut self.peers.entry(peer).or_default().limits;
-        (limits.memory_max, limits.spill_max) = (0, 0);
     }
 
     /// Forgets the former members. Of a member that is out of reach only the limit still counts.
@@ -329,8 +321,7 @@ impl MemberMemory {
 
     /// Returns the `max-spill` that all members have, except for those that are too small (D9).
     fn smallest_spill(&self, own: Own) -> u64 {
-        let of_own = if own.has_earlier_release { 0 } else { own.limits.spill_max };
-        self.counted().map(|peer| peer.limits.spill_max).fold(of_own, u64::min)
+        self.counted().map(|peer| peer.limits.spill_max).fold(own.limits.spill_max, u64::min)
     }
 
     /// Whether a quorum has larger shares than `share`, by more than [`ENTERING_PART`] allows. A member that has
@@ -341,8 +332,7 @@ impl MemberMemory {
         let limits = limits.chain([(own.id, own.limits)]);
         let no_larger = limits.filter(|(_, other)| !share.is_exceeded_by(total(*other), true));
         let larger = own.quorums.voters().without(no_larger.map(|(id, _)| id).collect());
-        !own.has_earlier_release
-            && (own.quorums.is_met(larger) || planted(Mutant::GoesByLargestMember))
+        own.quorums.is_met(larger) || planted(Mutant::GoesByLargestMember)
     }
 
     fn says_too_small(&self, peer: NodeId) -> bool {
@@ -403,7 +393,6 @@ mod tests {
             cold: 0,
             unapplied: 0,
             quorums,
-            has_earlier_release: false,
         });
         let is_too_small = |id: &u16| match id {
             0 => members.is_too_small(),

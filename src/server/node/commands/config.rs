@@ -10,7 +10,6 @@ use crate::{
 };
 use base::{
     proto::{Args, Stored},
-    protocol::Protocol,
     record::Db,
     time::Now,
 };
@@ -24,17 +23,12 @@ use data::{
         tuning::Tuning,
     },
     crossings::Crossings,
-    messages::Events,
 };
 
 pub(crate) const NOT_ALONE: &str = "ERR with several shards, requirepass and notify-keyspace-events each need a \
     CONFIG SET of their own; nothing changed";
 const FIXED_BIND: &str =
     "ERR CONFIG SET failed (possibly related to argument 'bind') - it can be set only at the start";
-/// The first protocol whose nodes know the letters of the subkey channels.
-const SUBKEYS_SINCE: Protocol = Protocol(22);
-const NOT_UPGRADED: &str = "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - S, T and V \
-    need version 0.4 on all nodes; finish the upgrade first";
 const IN_SWITCHED_DATABASE: &str =
     "ERR STRONGDATABASES closes the connections of databases 1 and 2; SELECT 0 first";
 
@@ -121,19 +115,11 @@ fn check_refusals<'a>(call: &Call<'_>, pairs: Args<'a>) -> Outcome<'a> {
     for (name, value) in pairs.pairs() {
         match &name.to_ascii_lowercase()[..] {
             b"appendonly" if value.eq_ignore_ascii_case(b"yes") => require_persistence(call)?,
-            b"notify-keyspace-events" => check_events(call.node, value)?,
             b"bind" if call.node.setup.access.refusals.bind => return Err(Fixed(FIXED_BIND)),
             _ => {}
         }
     }
     Ok(())
-}
-
-/// Refuses the subkey channels during an upgrade. A member that does not know them would publish no events at all.
-fn check_events<'a>(node: &Node, letters: &[u8]) -> Outcome<'a> {
-    let is_old = |id| node.cluster.protocol_of(id).is_some_and(|it| it < SUBKEYS_SINCE);
-    let names_fields = Events::parse(letters).is_some_and(Events::names_fields);
-    if names_fields && node.members.peers().any(is_old) { Err(Fixed(NOT_UPGRADED)) } else { Ok(()) }
 }
 
 /// Sets the other parameters of a valid CONFIG SET whose `requirepass` has taken effect.

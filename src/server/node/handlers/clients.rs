@@ -15,10 +15,7 @@ use crate::{
     client::{self, Clients, Holding, Input, cluster_kill, wait},
     commands::Call,
     connections::{Wait, state::Caller},
-    monitoring::{
-        bulletin::{Bulletin, HAS_ALL_PROBLEMS},
-        overview::Counters,
-    },
+    monitoring::{bulletin::Bulletin, overview::Counters},
     peers::{Service, hangup::Hangup, users::Trust, weaker_keys},
     ports::{directory::Mode, sentinel::Credentials},
     replicas::Source,
@@ -206,18 +203,13 @@ impl Node {
             amended_bulletin(self, now)
         };
         let Some(own) = own else { return };
-        let (mut whole, mut reduced) = (Vec::new(), Vec::new());
-        own.encode(&mut whole);
-        own.clone().without_problems_about_others().encode(&mut reduced);
+        let mut encoded = Vec::new();
+        own.encode(&mut encoded);
         let settings =
             SharedSettings::of(self.settings(), self.directory.followers_are_replicas).frame();
         for peer in self.peers.iter_mut() {
+            peer.ask(&Frame::Bulletin { bulletin: &encoded });
             let shared = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
-            if shared >= Some(HAS_ALL_PROBLEMS) {
-                peer.ask(&Frame::Bulletin { bulletin: &whole });
-            } else if is_due {
-                peer.ask(&Frame::Bulletin { bulletin: &reduced });
-            }
             if is_due
                 && shared >= Some(shared_settings::PROTOCOL)
                 && !planted(Mutant::HidesSettings)

@@ -71,8 +71,6 @@ impl Node {
             return Ok(());
         }
         self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
-        let shared = greeting.newest.min(self.cluster.own_protocol());
-        self.strong.replicator.handle_protocol(from, shared);
         if !member_memory::introduce(self, link, from) {
             return Ok(());
         }
@@ -399,7 +397,7 @@ impl Node {
 
     /// Sends this node's health on a link that the member `to` has dialed, if it has changed.
     fn report_health(&mut self, link: LinkId, to: NodeId) {
-        let health = self.health(to);
+        let health = self.health();
         if let Some(peer) = self.peers.get_mut(to)
             && std::mem::replace(&mut peer.health.sent, health) != health
         {
@@ -418,7 +416,7 @@ impl Node {
     /// Sends a sign of life to a dialer whose pings are queued behind other data, so that it keeps the link open. A
     /// pong can't serve, because the dialer compares clocks by the time of the ping.
     pub(crate) fn on_overdue_ping(&mut self, link: LinkId, from: NodeId) {
-        let health = self.health(from);
+        let health = self.health();
         if let Some(peer) = self.peers.get_mut(from) {
             peer.health.sent = health;
             self.links.send(link, &health.frame());
@@ -458,8 +456,8 @@ impl Node {
         self.capacity.stalls.look(now.mono, batch, raft.leader_commit(), raft.durable());
     }
 
-    /// Returns this node's report to the member `to`.
-    fn health(&self, to: NodeId) -> Health {
+    /// Returns this node's report to its peers.
+    fn health(&self) -> Health {
         let is_behind = self.monitoring.observer.is_catching_up
             || self.rebuilds_indexes()
             || self.capacity.stalls.is_behind()
@@ -488,8 +486,7 @@ impl Node {
         let checkpoint = self.checkpoint.activity();
         let (lacks_index, unreached) =
             (!self.tables.indexes.are_built(), peers.without(self.peers.in_reach()));
-        let protocol = self.cluster.protocol_of(to).min(Some(self.cluster.own_protocol()));
-        Health { condition, checkpoint, lacks_index, unreached }.within(protocol)
+        Health { condition, checkpoint, lacks_index, unreached }
     }
 }
 

@@ -14,18 +14,14 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
-    protocol::Protocol,
     record::NodeId,
     time::{Millis, Now},
 };
 
-/// The first protocol with [`Frame::MemoryUsage`].
-const PROTOCOL: Protocol = Protocol(22);
 /// A leader that is too small has this many election timeouts to hand over.
 const TRANSFER_TIMEOUTS: u64 = 2;
 
 pub(super) fn judge(node: &mut Node) {
-    let is_earlier = |peer| node.cluster.protocol_of(peer).is_some_and(|it| it < PROTOCOL);
     let own = Own {
         id: node.members.me(),
         limits: own_limits(node),
@@ -33,14 +29,8 @@ pub(super) fn judge(node: &mut Node) {
         cold: cold(&node.tables),
         unapplied: node.raft().size_after(node.strong.log().committed().index),
         quorums: node.peers.quorums,
-        has_earlier_release: node.cluster.own_protocol() < PROTOCOL
-            || node.members.peers().any(is_earlier),
     };
     let members = &mut node.capacity.budget.members;
-    node.members
-        .peers()
-        .filter(|peer| is_earlier(*peer))
-        .for_each(|peer| members.on_earlier_release(peer));
     members.judge(own);
     node.capacity.watch.is_on |=
         members.has_changed || members.needs_snapshot || members.leads_until.is_some();
@@ -89,7 +79,7 @@ pub(super) fn report(node: &mut Node) {
 
 /// Sends this node's usage to a caller, before the welcome. Returns false if the link ends with that.
 pub(super) fn introduce(node: &mut Node, link: LinkId, to: NodeId) -> bool {
-    // The caller's hello may have shown another release.
+    // The verdicts that the caller is told must be current.
     node.follow_data_limit();
     if let Some(usage) = usage_for(node, to) {
         node.links.send(link, &usage.frame());
@@ -104,7 +94,7 @@ pub(super) fn introduce(node: &mut Node, link: LinkId, to: NodeId) -> bool {
 /// Tells a node that asks to join how much data it must hold. It is never more than the members are meant to hold.
 pub(super) fn introduce_to_joiner(node: &mut Node, link: LinkId) {
     let budget = &node.capacity.budget;
-    if node.cluster.own_protocol() >= PROTOCOL && !budget.members.is_too_small() {
+    if !budget.members.is_too_small() {
         let (mut data, data_max) = (data_size(node), budget.data_max());
         data.bytes = if data_max == 0 { data.bytes } else { data.bytes.min(data_max) };
         node.links
@@ -119,18 +109,15 @@ pub(super) fn on_usage(node: &mut Node, now: Now, from: NodeId, frame: Frame<'_>
     }
 }
 
-/// Returns what to tell a peer, or `None` if it would not understand it, or has no use for it.
+/// Returns what to tell a peer, or `None` if it has no use for it.
 fn usage_for(node: &Node, peer: NodeId) -> Option<Usage> {
     let (limits, members) = (own_limits(node), &node.capacity.budget.members);
-    let shared = node.cluster.protocol_of(peer).min(Some(node.cluster.own_protocol()));
-    (shared >= Some(PROTOCOL) && (limits.process > 0 || members.is_usage_wanted_by(peer))).then(
-        || Usage {
-            limits,
-            data: data_size(node),
-            is_too_small: members.is_too_small(),
-            is_receiver_too_small: members.is_peer_too_small(peer),
-        },
-    )
+    (limits.process > 0 || members.is_usage_wanted_by(peer)).then(|| Usage {
+        limits,
+        data: data_size(node),
+        is_too_small: members.is_too_small(),
+        is_receiver_too_small: members.is_peer_too_small(peer),
+    })
 }
 
 const fn own_limits(node: &Node) -> MemberLimits {

@@ -99,7 +99,6 @@ impl Node {
                 configuration,
             },
         );
-        // A node of an earlier release reads only the first frame.
         member_memory::introduce_to_joiner(self, link);
         self.links.close_when_written(link);
     }

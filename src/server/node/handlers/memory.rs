@@ -24,15 +24,12 @@ use crate::{
 use base::{
     limits::Limits,
     probe::{Mutant, planted},
-    protocol::Protocol,
     record::NodeId,
     time::{Earliest, Instant, Millis, Now},
 };
 
 /// How often the shares are computed again while something waits for memory.
 const RETRY: Millis = Millis(10);
-/// The first protocol with [`Frame::GrowthMax`].
-const HAS_GROWTH_MAX: Protocol = Protocol(22);
 
 /// The methods that drivers and simulations call.
 impl Node {
@@ -127,10 +124,7 @@ impl Node {
         let (MemoryReport { limit, unlisted, ceiling, .. }, free) = budget.take_report();
         for peer in peers.iter_mut() {
             peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
-            let shared = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
-            if shared >= Some(HAS_GROWTH_MAX) {
-                peer.ask(&Frame::GrowthMax { size: budget.neighbours.report() });
-            }
+            peer.ask(&Frame::GrowthMax { size: budget.neighbours.report() });
         }
     }
 

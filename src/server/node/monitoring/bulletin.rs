@@ -4,7 +4,6 @@
 use super::histogram::Histogram;
 use base::{
     members::{MEMBERS_MAX, MemberAddress},
-    protocol::Protocol,
     record::NodeId,
 };
 use data::command::parameters::ZONE_SIZE_MAX;
@@ -14,8 +13,6 @@ use replies::problems::is_about_others;
 /// Maximum number of problems that a node reports, and maximum bytes of the text of each.
 pub(crate) const PROBLEMS_MAX: usize = 8;
 pub(crate) const TEXT_SIZE_MAX: usize = 1024;
-/// The first protocol whose members are told the problems about other nodes. Earlier ones take them for the sender's.
-pub(crate) const HAS_ALL_PROBLEMS: Protocol = Protocol(22);
 /// Precedes an optional field. The field after that one begins with a size, which is never this large.
 const MARKER: u16 = u16::MAX;
 
@@ -31,7 +28,7 @@ net::messages! {
     /// The load and the health of one node.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(crate) struct Vitals {
-        /// `None` from a node that is too old, or from one of protocol 21 that does not know the receiver's protocol.
+        /// `None` from a node that is too old.
         pub(crate) details: Option<Details> as Marked,
         pub(crate) address: MemberAddress,
         /// The address of its HTTP port, if that port is open to those who can reach `address`.
@@ -86,13 +83,6 @@ net::messages! {
 impl Bulletin {
     pub(crate) fn zones(&self) -> impl Iterator<Item = &MemberZone> {
         self.nodes.iter().filter_map(|vitals| vitals.details.as_ref()?.zone.as_ref())
-    }
-
-    pub(crate) fn without_problems_about_others(mut self) -> Self {
-        for vitals in &mut self.nodes {
-            vitals.problems.retain(|problem| !is_about_others(&problem.name));
-        }
-        self
     }
 
     /// Whether not even the sender has reported its details.

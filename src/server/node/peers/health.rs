@@ -4,13 +4,11 @@
 //! report is healthy and reaches all others.
 
 use crate::{checkpoint::Activity, wire::Frame};
-use base::{members::Votes, protocol::Protocol, time::Instant};
+use base::{members::Votes, time::Instant};
 
 /// [`Health::checkpoint`] takes the upper half of the condition's byte, except the bit for [`Health::lacks_index`].
 const CHECKPOINT_SHIFT: u32 = 4;
 const LACKS_INDEX: u8 = 1 << 7;
-/// The first protocol with that bit.
-const HAS_INDEXES: Protocol = Protocol(22);
 
 /// A member's ability to store writes. The discriminants are part of the peer protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -62,11 +60,6 @@ impl Health {
         let all = [Activity::Idle, Activity::Queued, Activity::Writing];
         let checkpoint = all.into_iter().find(|known| *known as u8 == checkpoint)?;
         Some(Self { condition, checkpoint, lacks_index, unreached: Votes::of_bits(unreached) })
-    }
-
-    /// Leaves out what a member that speaks `protocol` can't decode.
-    pub(crate) fn within(self, protocol: Option<Protocol>) -> Self {
-        Self { lacks_index: self.lacks_index && protocol >= Some(HAS_INDEXES), ..self }
     }
 
     pub(crate) const fn frame(self) -> Frame<'static> {

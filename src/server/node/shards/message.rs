@@ -28,8 +28,7 @@ pub(super) const LONG_SIZE: usize = 64 * 1024;
 /// The bit of [`Reach::missed`] that is set unless [`Role::is_outdated`]. So a 64th member is never reported as
 /// unreachable.
 const IS_SUPPORTED: u64 = 1 << 63;
-/// The first protocol that sets [`IS_SUPPORTED`]. A node of this version is too old as well, but only its bulletins
-/// show that.
+/// The first protocol that sets [`IS_SUPPORTED`]. Later ones may be too old as well, which only their bulletins show.
 pub(super) const HAS_SUPPORT_BIT: Protocol = Protocol(20);
 
 net::messages! {
@@ -46,7 +45,8 @@ net::messages! {
         /// Sent once the origin knows that it has reached the intended shard. An origin that omits it runs a release
         /// that is too old.
         5 [u64::MAX] Keepalive,
-        /// Precedes `Keepalive`. A node of protocol 21 sends the details of its bulletins only to origins that ask.
+        /// Sent by nodes of protocol 22, and ignored. A node of protocol 21 leaves the details out of its bulletins
+        /// unless it gets this question, and is thereby recognised as too old.
         5 [u64::MAX - 1] Details,
         /// Cancels the batch with this number, because its replies are not needed.
         5 Gone { number: u64 },

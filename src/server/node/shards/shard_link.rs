@@ -82,7 +82,7 @@ struct Connection {
     /// Whether the member has named another one as the leader, or is cut off. The link is then closed once `parts`
     /// is 0.
     is_given_up: bool,
-    /// Whether the member's last bulletin had no details, which shows that it speaks protocol 20.
+    /// Whether the member's last bulletin had no details, which shows that its release is too old.
     is_outdated: bool,
 }
 
@@ -351,8 +351,6 @@ impl ShardLink {
             return self.disconnect(now, Millis(0));
         }
         if is_known && !connection.is_known {
-            // In this order, no bulletin of protocol 21 lacks its details.
-            connection.link.send(|out| Question::Details.encode(out));
             connection.link.send(|out| Question::Keepalive.encode(out));
         }
         state.role.is_outdated |= connection.is_outdated;

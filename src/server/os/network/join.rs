@@ -56,7 +56,7 @@ pub fn ask_to_be_added(
     mut tls: Option<&mut Tls>,
 ) -> io::Result<JoinResponse> {
     let mut response = Vec::new();
-    // A member of an earlier release closes the link after the first frame.
+    // A member that is too small for the data closes the link after the first frame.
     if let Err(error) = exchange(member, (own, false), tls.as_deref_mut(), 2, &mut response)
         && response.is_empty()
     {

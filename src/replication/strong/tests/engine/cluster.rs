@@ -7,7 +7,6 @@ use base::{
     limits::{Limits, RequestLimits, Timing},
     members::Members,
     proto::{Stored, Style},
-    protocol::Protocol,
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis, Now},
@@ -271,7 +270,6 @@ impl Cluster {
             let (id, is_up) = (NodeId(other as u16), self.is_up(at, other));
             let engine = &mut self.members[at].engine;
             if is_up && !engine.replicator.connected().contains(id) {
-                engine.replicator.handle_protocol(id, Protocol(22));
                 engine.handle_connected(id);
             }
         }
