@@ -261,7 +261,7 @@ impl Machine {
 /// Sends SELECT for a client, and consumes the reply.
 fn select(node: &mut Node, now: Now, link: LinkId, db: Db) {
     const OK: &[u8] = b"+OK\r\n";
-    node.handle_bytes(now, link, format!("SELECT {}\r\n", db.number()).as_bytes());
+    node.handle_bytes(now, link, format!("SELECT {}\r\n", db.select_number()).as_bytes());
     assert_eq!(node.output(link).concat(), OK, "SELECT is answered at once");
     node.consume(link, OK.len());
 }

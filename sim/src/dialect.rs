@@ -246,7 +246,7 @@ pub fn encode_step(dialect: Dialect, step: &Step) -> (Vec<u8>, usize) {
 
 /// Appends an encoded SELECT to `out`.
 pub fn encode_select(dialect: Dialect, db: u8, out: &mut Vec<u8>) {
-    words(dialect, &["SELECT", &db.to_string()], out);
+    words(dialect, &["SELECT", &harness::select_number(db).to_string()], out);
 }
 
 /// Decodes the reply to `op` at the front of `bytes`. Returns the outcome and the size of the reply, or `None` if the

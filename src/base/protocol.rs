@@ -14,6 +14,8 @@ impl Protocol {
     /// The oldest version that this release talks to.
     pub const OLDEST: Self = Self(22);
     pub const NEWEST: Self = Self(23);
+    /// The first version in which the database numbers 1 and 2 never select a level.
+    pub const FIXED_NUMBERS: Self = Self(23);
 
     /// Returns the error for a node whose version is unknown, but below [`Protocol::OLDEST`].
     #[must_use]

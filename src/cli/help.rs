@@ -12,7 +12,7 @@ use super::settings::is_switch;
 pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Get started", &["demo", "cli"]),
     ("Watch a cluster", &["status", "top"]),
-    ("Change a cluster", &["members", "shards", "failover", "can-stop", "strong-databases"]),
+    ("Change a cluster", &["members", "shards", "failover", "can-stop"]),
     (
         "Back up and recover",
         &["backup", "restore", "verify", "history", "undo", "promote", "demote"],

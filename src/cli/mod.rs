@@ -139,8 +139,6 @@ enum Command {
     Shards(admin::shards::Shards),
     /// Shows the state of a cluster as one of its nodes sees it
     Status(admin::status::Status),
-    /// Switches a running cluster to 16 strong databases, or back
-    StrongDatabases(admin::strong_databases::StrongDatabases),
     /// Shows load, latency, lag and memory of all nodes, until you press q
     Top(admin::top::Top),
     /// Brings back the keys that a flush, a deletion or a wrong write has destroyed
@@ -259,7 +257,6 @@ fn run_subcommand(command: Command) -> Result<(), Failure> {
         Command::Secret(secret) => secret.run(),
         Command::Shards(shards) => shards.run(),
         Command::Status(status) => status.run(),
-        Command::StrongDatabases(switch) => switch.run(),
         Command::Top(top) => top.run(),
         Command::Undo(undo) => undo.run(),
         Command::Verify(verify) => verify.run(),

@@ -75,7 +75,7 @@ fn others_are_served_while_much_is_done_for_one() {
     cluster.advance(Millis(1000));
     let (greedy, modest) = (cluster.connect(0), cluster.connect(0));
     for client in [greedy, modest] {
-        assert_eq!(text(&cluster.ask(client, b"SELECT 2\r\n")), "+OK\r\n");
+        assert_eq!(text(&cluster.ask(client, b"SELECT 1002\r\n")), "+OK\r\n");
     }
     let pairs = (0..MANY).flat_map(|n| [key(n), "v".to_owned()]);
     cluster.ask(greedy, &frame(std::iter::once("MSET".to_owned()).chain(pairs)));
@@ -120,7 +120,7 @@ fn a_flush_of_many_keys_and_then_of_many_tombstones_takes_several_turns() {
 fn the_requests_of_a_closed_client_end() {
     let mut cluster = cluster();
     let (leaves, stays) = (cluster.connect(0), cluster.connect(0));
-    cluster.ask(leaves, b"SELECT 1\r\n");
+    cluster.ask(leaves, b"SELECT 1001\r\n");
     let pairs = (0..MANY).flat_map(|n| [key(n), "v".to_owned()]);
     cluster.send(leaves, &frame(std::iter::once("MSET".to_owned()).chain(pairs)));
     cluster.nudge(0);

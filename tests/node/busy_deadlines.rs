@@ -49,8 +49,8 @@ fn begin(cluster: &mut Cluster, client: usize, request: &str) {
 fn database_1_and_the_replicas_command_wait_for_busy_members() {
     let mut three = Three::new();
     let [writer, locator] = [0; 2].map(|node| three.cluster.connect(three.nodes[node]));
-    assert_eq!(three.say(writer, "SELECT 1"), "+OK");
-    assert_eq!(three.say(locator, "SELECT 2\r\nSET other 1"), "+OK +OK");
+    assert_eq!(three.say(writer, "SELECT 1001"), "+OK");
+    assert_eq!(three.say(locator, "SELECT 1002\r\nSET other 1"), "+OK +OK");
     begin(&mut three.cluster, writer, "SET key value");
     begin(&mut three.cluster, locator, "REPLICAS other");
     keep_busy(&mut three.cluster, &three.nodes[1..], LONG);
@@ -64,7 +64,7 @@ fn database_1_and_the_replicas_command_wait_for_busy_members() {
 fn database_1_still_fails_in_time_once_the_busy_members_are_dead() {
     let mut three = Three::new();
     let writer = three.cluster.connect(three.nodes[0]);
-    assert_eq!(three.say(writer, "SELECT 1"), "+OK");
+    assert_eq!(three.say(writer, "SELECT 1001"), "+OK");
     begin(&mut three.cluster, writer, "SET key value");
     keep_busy(&mut three.cluster, &three.nodes[1..], LONG);
     three.nodes[1..].iter().for_each(|node| three.cluster.crash(*node));

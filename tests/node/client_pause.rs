@@ -9,7 +9,7 @@ fn a_write_pause_holds_the_writes_of_all_nodes_without_a_deadline() {
     let mut three = Three::new();
     assert_eq!(three.ask(1, "SET k old\r\nCLIENT PAUSE 100000 WRITE"), "+OK +OK");
     let writers = [0, 1, 2].map(|node| three.wait(node, "INCR n"));
-    let eventual = three.client(2, "SELECT 2\r\nSET k v", "+OK");
+    let eventual = three.client(2, "SELECT 1002\r\nSET k v", "+OK");
     three.cluster.advance(Millis(60_000));
     for node in 0..3 {
         assert_eq!(three.ask(node, "GET k\r\nEXISTS n"), "old :0");

@@ -99,7 +99,7 @@ fn the_keys_of_a_slot_are_those_that_the_user_may_see() {
     let (count, list) =
         (format!("CLUSTER COUNTKEYSINSLOT {slot}"), format!("CLUSTER GETKEYSINSLOT {slot}"));
     assert_eq!(ask(&mut three, 1, "CLUSTER KEYSLOT {t}a"), format!(":{slot}"));
-    for db in [0, 1, 2, 5] {
+    for db in [0, 1, 5, 1001, 1002] {
         let writes = format!("SELECT {db}\r\nMSET {{t}}a 1 {{t}}b 1 {{t}}c 1\r\nDEL {{t}}c");
         assert_eq!(ask(&mut three, 1, &format!("{writes}\r\n{count}")), "+OK +OK :1 :2", "{db}");
         let sizes = [0, 1, 9].map(|most| {
@@ -167,7 +167,7 @@ fn a_refusal_is_clusterdown_on_the_cluster_port_only() {
         "EVAL \"return 1\" 1 a",
         "WATCH a",
         "MULTI\r\nSET a 1\r\nEXEC",
-        "SELECT 1\r\nSET a 1",
+        "SELECT 1001\r\nSET a 1",
         "SUBSCRIBE news",
     ];
     for request in requests {

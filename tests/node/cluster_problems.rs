@@ -125,7 +125,7 @@ fn a_problem_speaks_of_the_weaker_databases_only_if_they_have_keys() {
     for has_keys in [false, true] {
         let mut three = Three::new();
         if has_keys {
-            assert_eq!(three.ask(0, "SELECT 2\r\nSET key value"), "+OK +OK");
+            assert_eq!(three.ask(0, "SELECT 1002\r\nSET key value"), "+OK +OK");
         }
         three.isolate(0);
         three.cluster.advance(Millis(2000));

@@ -352,7 +352,7 @@ fn replies_do_not_depend_on_how_requests_are_cut() {
 fn held_replies_that_wait_for_the_disk_are_counted() {
     let mut talk = Talk::served();
     let writes = "SET a 1\n".repeat(100);
-    let received = talk.send(format!("SELECT 2\n{writes}").as_bytes());
+    let received = talk.send(format!("SELECT 1002\n{writes}").as_bytes());
     assert!(received.is_empty(), "nobody knows yet who reads them");
     talk.check_count();
     talk.cluster.advance(Millis(1000));

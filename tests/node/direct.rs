@@ -29,7 +29,7 @@ const REQUESTS: [&str; 27] = [
     "SET K 1 WRONG",
     "CLIENT REPLY SKIP",
     "SELECT 0",
-    "SELECT 2",
+    "SELECT 1002",
     "MULTI",
     "EXEC",
     "EXEC",
@@ -139,7 +139,7 @@ fn rules_limits_and_observers_hold_from_the_next_request_on() {
 fn a_large_value_is_sent_as_it_was_when_it_was_read() {
     let [old, new] = ["o", "n"].map(|letter| letter.repeat(100_000));
     let bulk = |value: &str| format!("${}\r\n{value}\r\n", value.len());
-    for (nodes, db) in [(1, 0), (3, 2)] {
+    for (nodes, db) in [(1, 0), (3, 1002)] {
         let mut session = Session::new(nodes, array);
         session.ask(&[format!("SELECT {db}"), format!("SET k {old}")]);
         session.cluster.stall_disk(0, true);

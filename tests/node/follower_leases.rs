@@ -168,9 +168,9 @@ fn readonly_reads_no_stale_value_at_a_node_that_is_cut_off() {
 
 #[test]
 fn readonly_still_reads_database_1_without_the_other_nodes() {
-    let mut three = start("SELECT 1\r\nSET a 1");
+    let mut three = start("SELECT 1001\r\nSET a 1");
     three.isolate(1);
-    assert_eq!(three.ask(1, "SELECT 1\r\nREADONLY\r\nGET a"), "+OK +OK 1");
+    assert_eq!(three.ask(1, "SELECT 1001\r\nREADONLY\r\nGET a"), "+OK +OK 1");
 }
 
 #[test]

@@ -131,7 +131,7 @@ fn waiting_clients_continue_only_as_fast_as_the_disk() {
     let value = "v".repeat(VALUE);
     let mut fixture = Fixture::new();
     for client in 0..=CLIENTS {
-        fixture.send(client, "SELECT 2\n");
+        fixture.send(client, "SELECT 1002\n");
     }
     fixture.send(CLIENTS, &format!("SET large {value}\n"));
     fixture.work();

@@ -44,7 +44,7 @@ fn its_own_clients_still_write_to_other_shards() {
         (&script("K2"), "-OOM"),
         ("SET K1 new;SET K2 new;MSET K0 lost K2 lost", "+OK -OOM -OOM"),
         ("MGET K0 K1 K2", "newer new old"),
-        ("SELECT 1;SET K0 new;SET K2 new", "+OK +OK -OOM"),
+        ("SELECT 1001;SET K0 new;SET K2 new", "+OK +OK -OOM"),
     ] {
         assert_eq!(stage.ask(1, request), reply, "{request}");
     }

@@ -94,10 +94,10 @@ fn large_writes_to_database_2_wait_while_the_log_is_full() {
         let (mut cluster, client) = start(1, limits);
         let keys =
             |cluster: &Cluster| cluster.node(0).expect("it is up").store().live(Db::EVENTUAL);
-        ask(&mut cluster, client, "SELECT 2\r\n");
+        ask(&mut cluster, client, "SELECT 1002\r\n");
         cluster.stall_disk(0, true);
         let other = cluster.connect(0);
-        ask(&mut cluster, other, "SELECT 2\r\nSET first 1\r\n");
+        ask(&mut cluster, other, "SELECT 1002\r\nSET first 1\r\n");
         cluster.set_room(client, 0);
         ask(&mut cluster, client, &requests);
         cluster.set_room(client, usize::MAX);

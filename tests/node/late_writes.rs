@@ -9,7 +9,7 @@ const LONG: Millis = Millis(3000);
 
 /// Connects a client that sends a write and closes its side. The node has not read that yet.
 fn write_and_leave(three: &mut Three, node: usize, db: u8) -> usize {
-    let client = three.client(node, &format!("SELECT {db}"), "+OK");
+    let client = three.client(node, &format!("SELECT {}", harness::select_number(db)), "+OK");
     three.cluster.send(client, b"SET k old\r\n");
     three.cluster.half_close(client);
     client
@@ -35,7 +35,7 @@ fn a_leader_that_was_replaced_in_a_long_turn_does_not_overwrite_a_newer_write() 
     for (db, is_cut_off) in [(0, false), (1, false), (2, false), (0, true)] {
         holds_but_not_with(Mutant::RunsAbandonedWrites, || {
             let mut three = Three::new();
-            let other = three.client(1, &format!("SELECT {db}"), "+OK");
+            let other = three.client(1, &format!("SELECT {}", harness::select_number(db)), "+OK");
             let left = write_and_leave(&mut three, 0, db);
             three.isolate(0);
             let busy = three.cluster.freeze(three.nodes[0]);

@@ -25,7 +25,7 @@ fn a_client_is_not_read_while_too_many_operations_are_in_progress() {
     cluster.stall_disk(1, true);
     cluster.stall_disk(2, true);
     let client = cluster.connect(0);
-    assert_eq!(cluster.ask(client, b"SELECT 1\n"), b"OK\n");
+    assert_eq!(cluster.ask(client, b"SELECT 1001\n"), b"OK\n");
     let requests: String = (0..100).map(|n| format!("SET key{n} {n}\n")).collect();
     cluster.send(client, requests.as_bytes());
     cluster.settle();
@@ -94,7 +94,7 @@ fn a_leader_limits_the_bytes_of_own_and_forwarded_requests() {
 fn a_client_with_more_replies_than_all_buffers_may_hold_is_closed() {
     const VALUE: usize = 10_000;
     let limits = Limits { buffers_total: 40 * VALUE, output_pause: 1 << 30, ..Limits::DEFAULT };
-    for db in [0, 2] {
+    for db in [0, 1002] {
         let (mut cluster, [leader, ..]) = cluster(limits, usize::MAX);
         let client = cluster.connect(leader);
         let set = format!("SELECT {db}\nSET big {}\n", "v".repeat(VALUE));

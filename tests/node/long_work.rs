@@ -215,7 +215,7 @@ fn a_request_that_was_running_when_its_leader_stopped_is_not_retried() {
 /// A node stores a new script like a write to database 2, whose version no other node may see before a sync.
 #[test]
 fn a_slow_disk_does_not_silence_a_node_that_has_written_to_other_databases() {
-    for (node, request) in [(0, "EVAL \"return 1\" 0"), (1, "SELECT 2\r\nSET k v")] {
+    for (node, request) in [(0, "EVAL \"return 1\" 0"), (1, "SELECT 1002\r\nSET k v")] {
         let mut three = Three::new();
         let term = three.raft(0).term();
         three.stall_disks(&[0, 1, 2], true);
@@ -233,7 +233,7 @@ fn a_slow_disk_does_not_silence_a_node_that_has_written_to_other_databases() {
 fn a_write_to_database_1_waits_for_slow_disks_until_the_progress_timeout() {
     for (stall_ms, reply) in [(9900, "+OK"), (10_100, "-INDOUBT")] {
         let mut three = Three::new();
-        let client = three.client(1, "SELECT 1\r\nSET first v", "+OK +OK");
+        let client = three.client(1, "SELECT 1001\r\nSET first v", "+OK +OK");
         three.stall_disks(&[0, 1, 2], true);
         three.cluster.send(client, b"SET k v\r\n");
         let early = three.heard(client, stall_ms);

@@ -48,6 +48,7 @@ mod meter;
 mod mover_search;
 mod moving_levels;
 mod neighbours;
+mod old_numbers;
 mod old_peers;
 mod pipelines;
 mod planted;

@@ -16,7 +16,7 @@ fn a_message_from_any_node_and_database_reaches_the_subscribers_of_all_nodes_at_
     let by_pattern = three.client(1, "PSUBSCRIBE n*", "psubscribe n* :1");
     let by_shard = three.client(2, "SSUBSCRIBE news", "ssubscribe news :1");
     for node in 0..3 {
-        let publisher = three.client(node, &format!("SELECT {node}"), "+OK");
+        let publisher = three.client(node, &format!("SELECT {}", [0, 1001, 1002][node]), "+OK");
         assert_eq!(three.cluster.ask(publisher, b"PUBLISH news a\r\n"), b":4\r\n");
         assert_eq!(clients.map(|client| three.heard(client, 0)), ["message news a"; 3]);
         assert_eq!(three.heard(by_pattern, 0), "pmessage n* news a");

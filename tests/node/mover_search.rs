@@ -82,7 +82,7 @@ impl World {
 
     fn write(&mut self, node: usize) {
         let (client, key) = (self.cluster.connect(node), self.writes.len());
-        let requests = format!("SELECT {}\nSET {TAG}{key} v\n", self.db_of(key).number());
+        let requests = format!("SELECT {}\nSET {TAG}{key} v\n", self.db_of(key).name());
         self.cluster.send(client, requests.as_bytes());
         self.writes.push((client, Vec::new()));
     }

@@ -205,7 +205,7 @@ pub(crate) fn a_member_may_start_again_without_the_others_at_any_step() {
             shards.0.restart(node);
             assert!(shards.0.advance_until(Millis(2000), |all| all.node(node).unwrap().votes()));
             let client = shards.0.connect(node);
-            assert_eq!(shards.await_reply(client, "SELECT 2"), "+OK");
+            assert_eq!(shards.await_reply(client, "SELECT 1002"), "+OK");
             let is_written = shards.say(client, &format!("SET {KEY} new")) == "+OK";
             // One that is refused later must not take effect when the links are back.
             shards.0.crash(node);
@@ -279,7 +279,7 @@ pub(crate) fn a_flush_waits_while_keys_arrive_that_another_shard_still_owns() {
         levels(all, node).is_some_and(|of| of.moving.is_some())
     }));
     let client = shards.0.connect_to_port(node, 19000 + node);
-    let early = shards.say(client, "SELECT 2\r\nFLUSHDB");
+    let early = shards.say(client, "SELECT 1002\r\nFLUSHDB");
     shards.0.stall_disk(slow, false);
     assert_eq!(early, "+OK");
     assert_eq!(shards.heard(client, 500), "+OK");
@@ -350,7 +350,7 @@ fn a_write_for_a_slot_that_returns_outlasts_the_removal_of_the_last_other_shard(
     assert!(stage.run_until(2000, |it| levels(&it.cluster, giver).is_some_and(has_given)));
     // The follower hears of that first, and relays to its own leader.
     stage.cluster.stall(giver, taker);
-    let client = stage.send(follower, "SELECT 2");
+    let client = stage.send(follower, "SELECT 1002");
     assert_eq!(stage.heard(client), "+OK");
     stage.send_more(client, "SET K2 new");
     stage.run(20);
@@ -370,7 +370,7 @@ fn a_write_for_a_slot_that_returns_outlasts_the_removal_of_the_last_other_shard(
 fn values_that_only_a_deposed_leader_has_taken_are_deleted_too() {
     let mut stage = Stage::new(2, 3);
     let live = |it: &Stage, node| it.cluster.node(node).map(|at| at.databases().live(Db::EVENTUAL));
-    assert_eq!(stage.ask(0, "SELECT 2;SET K2 old"), "+OK +OK");
+    assert_eq!(stage.ask(0, "SELECT 1002;SET K2 old"), "+OK +OK");
     let taker = stage.leader(1);
     stage.add(1);
     assert!(stage.run_until(2000, |it| live(it, taker) == Some(1)));
@@ -388,8 +388,8 @@ fn a_flush_that_meets_the_beginning_of_a_move_is_carried_out() {
     // The first shard gives the slots, or takes them back.
     for is_back in [false, true] {
         let mut stage = if is_back { Stage::balanced(2, 1) } else { Stage::new(2, 1) };
-        assert_eq!(stage.ask(0, "SELECT 2;MSET K0 old K2 old"), "+OK +OK");
-        let client = stage.send(0, "SELECT 2");
+        assert_eq!(stage.ask(0, "SELECT 1002;MSET K0 old K2 old"), "+OK +OK");
+        let client = stage.send(0, "SELECT 1002");
         assert_eq!(stage.heard(client), "+OK");
         stage.send(0, if is_back { "SHARDS REMOVE 1" } else { "SHARDS ADD localhost:9001" });
         let has_logged = |it: &Stage| {
@@ -403,7 +403,7 @@ fn a_flush_that_meets_the_beginning_of_a_move_is_carried_out() {
         stage.cluster.stall_disk(0, false);
         assert_eq!(stage.heard(client), "+OK");
         stage.run(2000);
-        assert_eq!(stage.ask(0, "SELECT 2;MGET K0 K2"), "+OK $-1 $-1");
+        assert_eq!(stage.ask(0, "SELECT 1002;MGET K0 K2"), "+OK $-1 $-1");
         let served = levels(&stage.cluster, 0).map(|of| of.served(ShardId::FIRST).len());
         assert_eq!(served, Some(if is_back { 4 } else { 2 }));
     }

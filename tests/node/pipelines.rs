@@ -50,7 +50,7 @@ fn each_keys_of_a_pipeline_gets_its_own_reply_in_one_step_and_in_slices() {
 /// Returns how many requests of another client are answered while `request` runs.
 fn replies_to_others_during(cluster: &mut Cluster, request: &str) -> usize {
     let [greedy, modest] = [(); 2].map(|()| cluster.connect(0));
-    cluster.send(greedy, format!("SELECT 2\n{request}\nPING\n").as_bytes());
+    cluster.send(greedy, format!("SELECT 1002\n{request}\nPING\n").as_bytes());
     for count in 0..10_000 {
         cluster.send(modest, b"ECHO here\n");
         while cluster.deliver() {}
@@ -68,7 +68,7 @@ fn replies_to_others_during(cluster: &mut Cluster, request: &str) -> usize {
 fn a_request_for_many_keys_does_not_stop_other_clients() {
     let mut cluster = Cluster::new(Setup { nodes: 1, slots: SLOTS, ..Setup::default() });
     let writer = cluster.connect(0);
-    assert_eq!(cluster.ask(writer, b"SELECT 2\n"), b"OK\n");
+    assert_eq!(cluster.ask(writer, b"SELECT 1002\n"), b"OK\n");
     for first in (0..100_000).step_by(5000) {
         let pairs: String = (first..first + 5000).map(|n| format!(" k{n} v")).collect();
         assert_eq!(cluster.ask(writer, format!("MSET{pairs}\n").as_bytes()), b"OK\n");

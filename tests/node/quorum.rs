@@ -126,7 +126,7 @@ impl Play {
 
     fn connect(&mut self, node: usize) -> Client {
         let connection = self.cluster.connect(node);
-        self.cluster.send(connection, b"SELECT 1\n");
+        self.cluster.send(connection, b"SELECT 1001\n");
         Client { node, connection, received: String::new(), greets: true, asked: None }
     }
 

@@ -67,7 +67,7 @@ fn a_transfer_closes_the_clients_that_it_concerns() {
         ("INFO\r\nMONITOR", [false; 3]),
         ("INFO\r\nPSYNC ? -1", [false; 3]),
         ("STATUS", [false; 3]),
-        ("SELECT 2\r\nSET a 1", [false; 3]),
+        ("SELECT 1002\r\nSET a 1", [false; 3]),
     ];
     let mut three = start();
     assert_eq!(three.ask(0, "ACL SETUSER app on >secret ~* +@all -@dangerous"), "+OK");

@@ -135,8 +135,8 @@ fn a_node_that_is_cut_off_closes_the_clients_that_need_a_leader() {
         three.wait(0, "BLPOP jobs 0"),
     ];
     let kept = [
-        three.client(0, "SELECT 2\r\nGET a", "+OK $-1"),
-        three.client(0, "SELECT 2\r\nSET b 1\r\nSELECT 0\r\nGET a", "+OK +OK +OK 1"),
+        three.client(0, "SELECT 1002\r\nGET a", "+OK $-1"),
+        three.client(0, "SELECT 1002\r\nSET b 1\r\nSELECT 0\r\nGET a", "+OK +OK +OK 1"),
         three.client(0, "READONLY\r\nGET a", "+OK 1"),
         three.client(0, "PING", "+PONG"),
         three.client(1, "GET a", "1"),

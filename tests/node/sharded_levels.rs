@@ -15,7 +15,10 @@ impl Shards {
     #[track_caller]
     pub(crate) fn connect_to(&mut self, db: u8, node: usize) -> usize {
         let client = self.0.connect(node);
-        assert_eq!(self.await_reply(client, &format!("SELECT {db}")), "+OK");
+        assert_eq!(
+            self.await_reply(client, &format!("SELECT {}", harness::select_number(db))),
+            "+OK"
+        );
         client
     }
 
@@ -94,15 +97,15 @@ fn commands_on_all_keys_cover_all_shards() {
     (0..9).for_each(|node| crate::cluster_port::turn_on(&mut shards.0, node, None));
     let counts = [0, 3, 6].map(|node| {
         let client = shards.0.connect_to_port(node, 19000 + node);
-        shards.say(client, "SELECT 2\r\nDBSIZE")["+OK :".len()..].parse::<u32>().unwrap()
+        shards.say(client, "SELECT 1002\r\nDBSIZE")["+OK :".len()..].parse::<u32>().unwrap()
     });
     assert!(counts.iter().sum::<u32>() == 40 && !counts.contains(&0), "{counts:?}");
     let (direct, netcat) = (shards.0.connect_to_port(4, 19004), shards.0.connect(3));
-    assert_eq!(shards.say(direct, "SELECT 2\r\nFLUSHDB"), "+OK +OK");
+    assert_eq!(shards.say(direct, "SELECT 1002\r\nFLUSHDB"), "+OK +OK");
     assert_eq!(shards.ask_in(2, 0, "DBSIZE"), format!(":{}", 40 - counts[1]));
     shards.0.send(
         netcat,
-        b"SELECT 1\nKEYS k7\nACL SETUSER u on nopass +@all ~k1\nAUTH u x\nKEYS *\nRANDOMKEY\n",
+        b"SELECT 1001\nKEYS k7\nACL SETUSER u on nopass +@all ~k1\nAUTH u x\nKEYS *\nRANDOMKEY\n",
     );
     assert_eq!(shards.heard(netcat, 500), "OK k7 END OK OK k1 END k1");
     let key = shards.key_of(0);

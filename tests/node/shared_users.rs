@@ -406,7 +406,7 @@ fn strong_databases_needs_every_member_of_every_shard() {
         shards.0.advance(Millis(3000));
         assert_eq!(shards.ask(0, "STRONGDATABASES ALL"), "+OK");
         shards.0.stall_disk(follower, true);
-        ask_slowly(&mut shards, 0, "STRONGDATABASES DEFAULT").starts_with("-INDOUBT")
+        ask_slowly(&mut shards, 0, "STRONGDATABASES ALL").starts_with("-INDOUBT")
     });
 }
 

@@ -156,9 +156,9 @@ impl Stage {
         self.heard(client)
     }
 
-    /// One request in a database.
+    /// Sends one request in a database, for which 1 and 2 stand for the levels.
     pub(crate) fn send_in(&mut self, db: u8, node: usize, request: &str) -> usize {
-        let client = self.send(node, &format!("SELECT {db}"));
+        let client = self.send(node, &format!("SELECT {}", harness::select_number(db)));
         assert_eq!(self.heard(client), "+OK");
         self.send_more(client, request);
         client

@@ -87,7 +87,7 @@ fn a_batch_that_fails_is_undone_with_its_switch() {
     let mut stage = following();
     commit(&mut stage, "FOLLOW STAGE,SET K0 new,FOLLOW POSITION other  1");
     let escapes = "MOVE K0 3,COPY K0 a DB 0,SWAPDB 0 3,FLUSHALL,PUBLISH c m,SPUBLISH c m,EVAL return 0,FUNCTION FLUSH";
-    let mistakes = "SELECT 16,SELECT 1,FOLLOW SWITCH,FOLLOW SWITCH 16,FOLLOW SWITCH x,FOLLOW SWEEP 0 3,\
+    let mistakes = "SELECT 16,SELECT 1001,FOLLOW SWITCH,FOLLOW SWITCH 16,FOLLOW SWITCH x,FOLLOW SWEEP 0 3,\
         FOLLOW STOP,FOLLOW";
     for command in escapes.split(',').chain(mistakes.split(',')) {
         let request = batch(&format!("FOLLOW SWITCH 0,FOLLOW STAGE,SET K0 lost,{command}"));

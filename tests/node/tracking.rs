@@ -28,7 +28,9 @@ fn a_client_of_any_node_is_told_once_that_a_key_which_it_has_read_has_changed() 
         assert_eq!(three.heard(client, 300), "invalidate b");
         three.ask(2, "SWAPDB 0 3");
         assert_eq!(three.heard(client, 0), "invalidate _");
-        assert!(three.say(client, "SELECT 1").starts_with("-ERR CLIENT TRACKING needs a strong"));
+        assert!(
+            three.say(client, "SELECT 1001").starts_with("-ERR CLIENT TRACKING needs a strong")
+        );
     }
 }
 

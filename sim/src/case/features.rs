@@ -98,7 +98,7 @@ features! {
     Spill => "spill", 20;
     /// A standby that is promoted, or sometimes two. Half of the seeds that draw `following` have that.
     Standby => "standby", 0;
-    /// STRONGDATABASES, with the value that the cluster already has.
+    /// STRONGDATABASES, which opens the numbers 1 and 2 by hand.
     StrongDatabases => "strong-databases", 12;
     /// Changes of ACL users and of the ACL file.
     Users => "users", 15;

@@ -50,6 +50,6 @@ pub enum Task {
     Search(Vec<Vec<SearchOp>>),
     /// Copies the counter's slot with SNAPSHOT, as a backup of several shards does.
     Snapshot,
-    /// Sends STRONGDATABASES with the value that the cluster has, on which the other clients rely.
+    /// Sends STRONGDATABASES, which opens the numbers 1 and 2 by hand.
     SwitchDatabases,
 }

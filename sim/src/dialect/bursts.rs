@@ -6,7 +6,7 @@ use crate::case::{Burst, Grouping, LargeWrite};
 pub fn encode(burst: &Burst, tag: usize) -> Vec<u8> {
     let key = |number: u64| format!("{{large{tag}}}{number}");
     let writes = (0..burst.count).map(|number| write(burst, &key(number), &key(0)));
-    let mut requests = vec![format!("SELECT {}", burst.db)];
+    let mut requests = vec![format!("SELECT {}", harness::select_number(burst.db))];
     match burst.grouping {
         Grouping::Pipeline => requests.extend(writes),
         Grouping::Script => {

@@ -622,6 +622,14 @@ pub(super) fn end_settings(world: &mut World<'_>) -> Result<(), Failure> {
     }
 }
 
+/// Completes an upgrade, if all nodes are members and run.
+pub(super) fn end_upgrade(world: &mut World<'_>) -> Result<(), Failure> {
+    if !world.is_whole() || world.case.changes_members() {
+        return Ok(());
+    }
+    super::shards::upgrade::finish(world, &Vec::from_iter(0..world.hosts.len()))
+}
+
 /// Whether a node votes in the strong database as well as in the others. After a disaster recovery start that takes a
 /// little longer for the strong database: until the leader has cleared the members' recovering marks (L12).
 pub(super) fn votes_everywhere(node: &Node) -> bool {

@@ -311,6 +311,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_redis_replicas())
                 .and_then(|()| self.end_archives())
                 .and_then(|()| self.check_histories())
+                .and_then(|()| ending::end_upgrade(self))
                 .and_then(|()| self.create_oversized_index())
                 .and_then(|()| self.write_oversized())
                 .and_then(|()| ending::end_settings(self))

@@ -49,6 +49,8 @@ subjects! {
         "pause",
         /// All members have an acknowledged STRONGDATABASES.
         "switch",
+        /// After an upgrade, the numbers 1 and 2 stay closed while they could hide keys, and then open.
+        "numbers",
         /// A Sentinel port names a node that has been a leader, or its own if all nodes are masters.
         "sentinel",
         /// Every reply has the right form.

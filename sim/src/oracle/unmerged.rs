@@ -2,6 +2,8 @@
 //!
 //! When that member returns, it drops the writes that it can't merge, and saves them for the operator.
 
+use base::record::Db;
+
 use super::DbKey;
 use crate::{case::Op, history::Entry};
 
@@ -25,7 +27,10 @@ pub(crate) fn writes(mut commands: &[u8]) -> Vec<(DbKey, Vec<u8>)> {
         });
         match &words.collect::<Vec<_>>()[..] {
             [_, key, value, ..] => writes.push(((db, key.clone()), value.clone())),
-            select => db = select[1][0] - b'0',
+            select => {
+                let is_named = |level: &Db| level.name().as_bytes() == select[1];
+                db = Db::ALL.into_iter().find(is_named).expect("the name of a level").number();
+            }
         }
     }
     writes

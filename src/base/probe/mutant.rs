@@ -408,6 +408,10 @@ named! {
         ForgetsShards => "forgets_shards",
         /// STRONGDATABASES is acknowledged although a member has not confirmed it.
         SwitchesWithoutAll => "switches_without_all",
+        /// The numbers 1 and 2 are opened while a member of the last release can write to the levels under them.
+        OpensDuringUpgrade => "opens_during_upgrade",
+        /// The numbers 1 and 2 are opened although the levels have keys.
+        OpensOverKeys => "opens_over_keys",
         /// U1: a change of users is acknowledged before it is committed.
         UsersOutsideLog => "users_outside_log",
         /// U2: a request is not checked again although its node had outdated users.

@@ -58,6 +58,8 @@ impl Db {
     /// The internal database of the cluster's users. Clients can't select it. Its consistency is that of database 2.
     pub const USERS: Self = Self(3);
     pub const STORED_COUNT: usize = 4;
+    /// Clients select the levels by numbers above this one, which nobody gives by accident.
+    const LEVELS_START: u16 = 1000;
     /// All values of `Db`: the three consistency levels, and the internal database of the users.
     pub const STORED: [Self; Self::STORED_COUNT] =
         [Self::STRONG, Self::QUORUM, Self::EVENTUAL, Self::USERS];
@@ -73,6 +75,16 @@ impl Db {
 
     pub const fn number(self) -> u8 {
         self.0
+    }
+
+    /// Returns the number that selects this level, or the first strong database.
+    pub const fn select_number(self) -> u16 {
+        if self.0 == Self::STRONG.0 { 0 } else { Self::LEVELS_START + self.0 as u16 }
+    }
+
+    /// Returns the level `quorum` or `eventual` if that is what this number selects.
+    pub fn selected_by(number: u16) -> Option<Self> {
+        [Self::QUORUM, Self::EVENTUAL].into_iter().find(|level| level.select_number() == number)
     }
 
     pub const fn index(self) -> usize {

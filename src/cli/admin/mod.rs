@@ -7,6 +7,5 @@ pub(crate) mod members;
 pub(crate) mod request;
 pub(crate) mod shards;
 pub(crate) mod status;
-pub(crate) mod strong_databases;
 pub(crate) mod top;
 mod wait;

@@ -10,7 +10,6 @@ use base::{limits::Timing, members::Members, record::Db, time::Millis};
 use client::ConnectOptions;
 use data::command::{eviction::Policy, parameters::Settings};
 use migration::{ImportMemory, Loaded, RedisFiles};
-use node::StrongDatabases;
 use os::{
     AccessOptions, DataOptions, Directory, Listeners, Reactor, SpillSettings, config::Fsync,
     links_max,
@@ -140,7 +139,6 @@ fn private_node(path: &Path, capacity: &Capacity) -> Result<Reactor, Failure> {
         archive_reader: None,
         repair: false,
         disaster_start: false,
-        strong_databases: StrongDatabases::All,
         process_max: capacity.settings.process_max,
         spill: capacity.spill.clone(),
     };

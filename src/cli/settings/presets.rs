@@ -32,8 +32,6 @@ const TRUE_ROLES: &str = "sentinel-replicas";
 pub(crate) const LIKE_REDIS: Preset = Preset {
     switch: "like-redis",
     rows: &[
-        // Not `all`, which would hide the keys of an existing cluster's weaker databases.
-        Row { name: "strong-databases", value: "auto", needs: None },
         Row { name: "max-memory-databases", value: "0,1,2", needs: None },
         Row { name: "extended-redis-compatibility", value: "yes", needs: None },
         Row { name: TRUE_ROLES, value: "true", needs: None },

@@ -32,6 +32,12 @@ impl Claims<'_> {
         self.observer.succeeded()
     }
 
+    /// Whether clients can select the databases 1 and 2 at this node.
+    #[must_use]
+    pub const fn are_numbers_open(&self) -> bool {
+        self.strong.log().all_are_strong
+    }
+
     /// Whether this node has the record that STRONGDATABASES writes.
     #[must_use]
     pub fn has_switched_databases(&self) -> bool {

@@ -29,7 +29,7 @@
 //! | `placement`, `preference` | the members' zones and priorities; when the leader hands over because of them |
 //! | `failover` | an operator's pending request to transfer the leadership |
 //! | `shards` | the links to the leaders of all shards, and the requests that are sent there |
-//! | `numbering` | whether databases 1 and 2 are strong |
+//! | `numbering` | whether the database numbers 1 and 2 are open |
 //! | `standby` | the work of the feeder, and the problems that follow from the standing |
 //! | `capacity` | memory and disk limits |
 //! | `ports` | the ports that emulate Redis Sentinel and Redis Cluster, and how clients reach the members |
@@ -63,7 +63,6 @@ pub use crate::{
         load::Measured,
     },
     node::Node,
-    numbering::StrongDatabases,
     standby::{FeederFailures, FeederTask, FeederWork},
 };
 pub use admin::{

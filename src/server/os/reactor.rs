@@ -170,7 +170,6 @@ impl Reactor {
             // Nothing releases held replies before the node runs.
             limits: Limits { held_max: 0, ..limits },
             links_max,
-            all_are_strong: options.strong_databases != node::StrongDatabases::Default,
             access: &access,
             links: EarlyLinks::default(),
         };
@@ -805,7 +804,6 @@ mod tests {
             archive_reader: None,
             repair: false,
             disaster_start: false,
-            strong_databases: node::StrongDatabases::Default,
             process_max: 0,
             spill: crate::SpillSettings::default(),
         };

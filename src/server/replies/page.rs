@@ -54,7 +54,7 @@ pub struct Slots {
 /// The databases of one consistency level.
 #[derive(Serialize)]
 pub struct Level {
-    pub number: u8,
+    pub number: u16,
     pub level: &'static str,
     pub keys: u64,
     pub keyspace: Vec<Database>,
@@ -64,7 +64,7 @@ pub struct Level {
 
 #[derive(Serialize)]
 pub struct Database {
-    pub number: u8,
+    pub number: u16,
     pub keys: u64,
 }
 

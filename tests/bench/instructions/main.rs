@@ -153,7 +153,7 @@ fn serve(nodes: usize, db: u8, command: &str, depth: usize) {
     // A single node has had no turn yet.
     let leader = if nodes == 1 { 0 } else { cluster.leader().expect("one was elected") };
     let client = cluster.connect(leader);
-    cluster.ask(client, format!("SELECT {db}\r\n").as_bytes());
+    cluster.ask(client, format!("SELECT {}\r\n", quorate_harness::select_number(db)).as_bytes());
     for bytes in pipelines(if command == "INCR" { command } else { "SET" }, 128) {
         cluster.ask(client, bytes.as_bytes());
     }

@@ -279,7 +279,6 @@ fn has_election_during_long_read(bug: Option<Mutant>) -> bool {
         archive_reader: None,
         repair: false,
         disaster_start: false,
-        strong_databases: node::StrongDatabases::Default,
         process_max: 0,
         spill: SpillSettings { size_max: 64 << 20, directory: None, spills_all: true, read_delay },
     };

@@ -136,7 +136,7 @@ impl TestCluster {
         };
         let client = Client { id, is_text: mode == Mode::Text };
         if db != 0 {
-            self.ask(client, &format!("SELECT {db}"));
+            self.ask(client, &format!("SELECT {}", harness::select_number(db)));
         }
         match mode {
             Mode::Resp3 => _ = self.ask(client, "HELLO 3"),

@@ -111,7 +111,7 @@ impl<'c> Tasks<'c> {
                 commands
             }
             Task::Snapshot => self.snapshot(),
-            Task::SwitchDatabases => vec!["STRONGDATABASES DEFAULT".to_owned()],
+            Task::SwitchDatabases => vec!["STRONGDATABASES ALL".to_owned()],
         };
         let (before, seen_before) = (view.clone(), self.seen);
         (Progress { session, before, seen_before, stage }, commands)

@@ -4,6 +4,8 @@ use std::fmt::Write;
 
 use data::{command::op::Answer, tx::parse_reply};
 
+use harness::select_number;
+
 use crate::{
     event_sim::{
         World,
@@ -40,16 +42,16 @@ pub(super) enum Value {
 
 impl Connection {
     pub(super) fn open(world: &mut World<'_>, node: usize, db: u8) -> Self {
-        Self::connect(world, node, FIRST_PORT, &format!("SELECT {db}"))
+        Self::connect(world, node, FIRST_PORT, &format!("SELECT {}", select_number(db)))
     }
 
     /// Opens a connection to the node's cluster port.
     pub(super) fn open_direct(world: &mut World<'_>, node: usize, db: u8) -> Self {
-        Self::connect(world, node, FIRST_CLUSTER_PORT, &format!("SELECT {db}"))
+        Self::connect(world, node, FIRST_CLUSTER_PORT, &format!("SELECT {}", select_number(db)))
     }
 
     pub(super) fn open_resp3(world: &mut World<'_>, node: usize, db: u8) -> Self {
-        Self::connect(world, node, FIRST_PORT, &format!("HELLO 3;SELECT {db}"))
+        Self::connect(world, node, FIRST_PORT, &format!("HELLO 3;SELECT {}", select_number(db)))
     }
 
     fn connect(world: &mut World<'_>, node: usize, first_port: u16, greetings: &str) -> Self {

@@ -28,6 +28,8 @@
 //! | `functions` | the client that loads and calls functions |
 //! | `waits` | the client that sends WAIT |
 //! | `pubsub` | subscribers, clients that cache keys, keyspace events and eviction |
+//! | `requesting` | single requests, for the last phases of a run |
+//! | `upgrade` | the phase that completes an upgrade, and the oracle for the numbers 1 and 2 |
 //! | `older_disks` | the last phase of a run, in which a shard or a member loses committed entries |
 //! | `idle` | many shards without requests or faults |
 //! | `following` | the runs in which one cluster follows another |
@@ -51,10 +53,12 @@ mod operator;
 mod pubsub;
 mod redirects;
 mod register;
+mod requesting;
 mod requests;
 mod run;
 mod scans;
 mod setup;
+pub(super) mod upgrade;
 mod users;
 mod waits;
 

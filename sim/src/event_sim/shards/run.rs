@@ -298,6 +298,7 @@ impl Run<'_> {
             Some(run.world.compare_archives(&goals).err()?.to_string())
         })?;
         self.world.check_histories()?;
+        super::upgrade::finish(&mut self.world, &self.open)?;
         self.world.create_oversized_index()?;
         self.world.write_oversized()?;
         self.use_older_disks()?;

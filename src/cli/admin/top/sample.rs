@@ -67,18 +67,12 @@ impl Sample {
 
     /// The number of keys in all databases.
     pub(super) fn keys(&self) -> u64 {
-        let numbered = self.info.keyspace().into_values();
-        let named = LEVELS.iter().filter_map(|level| self.info.number(&format!("keys_{level}")));
-        numbered.chain(named).sum()
+        self.info.keyspace().into_values().sum()
     }
 
     /// Whether the node has keys at the level `LEVELS[db]`.
     pub(super) fn uses(&self, db: usize) -> bool {
-        let named = self.info.number(&format!("keys_{}", LEVELS[db]));
-        // If all databases are strong, the weaker levels have no number.
-        let is_numbered = self.info.field("strong_databases") != Some("all");
-        let has_keys = self.info.keyspace().contains_key(&(db as u64));
-        named > Some(0) || (is_numbered && has_keys)
+        self.info.number(&format!("keys_{}", LEVELS[db])) > Some(0)
     }
 
     /// The name of the leader that the node knows.

@@ -127,10 +127,7 @@ type Row = [String; COLUMNS.len()];
 
 /// Returns the table, fitted to `width` characters by leaving out columns, and a line for each problem.
 pub(super) fn text(all: &[NodeView<'_>], width: usize) -> String {
-    let mut rows = vec![
-        COLUMNS.each_ref().map(|column| column.title.to_owned()),
-        COLUMNS.each_ref().map(|column| column.unit.to_owned()),
-    ];
+    let mut rows = vec![titles(all), COLUMNS.each_ref().map(|column| column.unit.to_owned())];
     rows.extend(all.iter().map(|view| row(all, view)));
     rows.push(total(all));
     let mut shown = Vec::from_iter((0..COLUMNS.len()).filter(|at| is_relevant(all, *at)));
@@ -146,6 +143,16 @@ pub(super) fn text(all: &[NodeView<'_>], width: usize) -> String {
     text.extend(moves(all).map(|moves| format!("moves: {moves}\n")));
     problems(all).iter().for_each(|problem| text.push_str(&format!("! {problem}\n")));
     text
+}
+
+/// Returns the titles of the columns. They name no consistency level in a cluster that has keys at only one.
+fn titles(all: &[NodeView<'_>]) -> Row {
+    let has_levels = (1..LEVELS.len()).any(|db| is_relevant(all, TEXTS + db));
+    COLUMNS.each_ref().map(|column| match column.title {
+        "strong" if !has_levels => "load".to_owned(),
+        "strong ms" if !has_levels => "latency ms".to_owned(),
+        title => title.to_owned(),
+    })
 }
 
 /// Whether a column applies to this cluster. That of the shard needs several shards, and those of a weaker consistency
@@ -356,12 +363,10 @@ mod tests {
             sample
         };
         for (info, expected) in [
-            ("requests_quorum:0\nrequests_eventual:0\ndb0:keys=7\ndb3:keys=1", "strong strong"),
-            ("requests_quorum:1", "strong strong"),
+            ("requests_quorum:0\nkeys_quorum:0\ndb0:keys=7\ndb1:keys=1\ndb2:keys=1", ""),
+            ("requests_quorum:1", ""),
             ("keys_quorum:1", "strong quorum strong quorum"),
-            ("strong_databases:default\ndb2:keys=1", "strong eventual strong"),
-            ("strong_databases:all\ndb1:keys=1\ndb2:keys=1\nkeys_quorum:0", "strong strong"),
-            ("strong_databases:all\nkeys_eventual:1", "strong eventual strong"),
+            ("keys_eventual:1\ndb1002:keys=1", "strong eventual strong"),
         ] {
             let samples = [with(""), with(info)];
             let all =

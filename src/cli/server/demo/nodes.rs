@@ -62,7 +62,6 @@ impl NodeSettings {
             archive_reader: None,
             repair: false,
             disaster_start: false,
-            strong_databases: node::StrongDatabases::Auto,
             process_max: 0,
             spill: os::SpillSettings::default(),
         };

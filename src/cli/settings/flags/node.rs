@@ -80,12 +80,6 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_enum, value_name = "WHEN", default_value_t = FsyncFlag::Always)]
     fsync: FsyncFlag,
 
-    /// Strong databases: default, all or auto
-    ///
-    /// If the cluster has already stored this setting, the stored value overrides the flag.
-    #[arg(long, value_enum, value_name = "WHICH", default_value_t = StrongDatabases::Default)]
-    strong_databases: StrongDatabases,
-
     /// Consider a node down after this much silence
     ///
     /// The range is 100ms to 60s. Five heartbeats are sent in that time.
@@ -161,16 +155,6 @@ enum FsyncFlag {
     Everysec,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum StrongDatabases {
-    /// 0 and 3 to 15; database 1 has the level quorum, and database 2 eventual
-    Default,
-    /// 0 to 15, as Redis applications expect; SELECT quorum and SELECT eventual reach the other levels
-    All,
-    /// Like all for a new cluster; an existing one keeps its setting, which new members, shards and restores adopt
-    Auto,
-}
-
 impl NodeFlags {
     /// Whether `--join` names the same nodes as `--peers`, so that the node may either found a cluster or join one.
     pub(crate) fn discovers(&self) -> bool {
@@ -200,11 +184,6 @@ impl NodeFlags {
             disaster_start,
             process_max: 0,
             spill: SpillSettings::default(),
-            strong_databases: match self.strong_databases {
-                StrongDatabases::Default => node::StrongDatabases::Default,
-                StrongDatabases::All => node::StrongDatabases::All,
-                StrongDatabases::Auto => node::StrongDatabases::Auto,
-            },
         }
     }
 

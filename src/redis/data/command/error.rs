@@ -96,23 +96,16 @@ pub enum CommandError<'a> {
 
 const MISSING: &str = "this is a Redis command that quorate does not have";
 
-/// Appends the way out to the text of an error that refuses a request because database 1 or 2 is not strong.
-/// `--like-redis` alone is none in an existing cluster, which keeps its databases.
+/// Appends the way out to the text of an error that refuses a request at the level `quorum` or `eventual`.
 #[macro_export]
 macro_rules! use_strong {
     ($text:literal) => {
-        concat!($text, "use 0 or 3 to 15, or run quorate strong-databases all (a new cluster needs only --like-redis)")
+        concat!($text, "use one of the databases 0 to 15")
     };
 }
 const USE_STRONG: &str = use_strong!("");
 
 impl<'a> CommandError<'a> {
-    /// Whether the command was refused only because the database is not strong.
-    #[must_use]
-    pub const fn needs_strong_database(&self) -> bool {
-        matches!(self, Self::NeedsStrong { .. } | Self::StringsOnly)
-    }
-
     /// If the error is about an unknown command or subcommand that Redis has, returns a sentence that says so.
     pub(crate) const fn missing_note(&self) -> Option<&'static str> {
         match self {
@@ -170,7 +163,7 @@ impl fmt::Display for CommandError<'_> {
             }
             Self::NeedsStrong { name } => write!(
                 f,
-                "ERR {name} reads before it writes and needs the strong database (SELECT 0); {USE_STRONG}"
+                "ERR {name} reads before it writes and needs a strong database; {USE_STRONG}"
             ),
             Self::OffTheMap(longitude, latitude) => {
                 write!(f, "ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}")
@@ -183,8 +176,8 @@ impl fmt::Display for CommandError<'_> {
             Self::SetSyntax | Self::Syntax => f.write_str("ERR syntax error"),
             Self::StringsOnly => write!(
                 f,
-                "ERR this command needs a strong database: databases 1 and 2 keep strings only, and write without \
-                 reading; {USE_STRONG}"
+                "ERR this command needs a strong database: the levels quorum and eventual keep strings only, and \
+                 write without reading; {USE_STRONG}"
             ),
             Self::SubcommandForm { command, subcommand } => {
                 let text = "unknown subcommand or wrong number of arguments for";

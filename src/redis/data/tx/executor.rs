@@ -22,12 +22,10 @@ use base::{
 };
 
 const BETWEEN_DATABASES: &str = crate::use_strong!("ERR this needs two strong databases; ");
-const PUBSUB_NEEDS_STRONG: &str = crate::use_strong!(
-    "ERR a transaction with PUBLISH or PUBSUB needs a strong database; SELECT 0 before MULTI; "
-);
-const FUNCTION_NEEDS_STRONG: &str = crate::use_strong!(
-    "ERR a transaction with FUNCTION needs a strong database; SELECT 0 before MULTI; "
-);
+const PUBSUB_NEEDS_STRONG: &str =
+    crate::use_strong!("ERR a transaction with PUBLISH or PUBSUB needs a strong database; ");
+const FUNCTION_NEEDS_STRONG: &str =
+    crate::use_strong!("ERR a transaction with FUNCTION needs a strong database; ");
 const NOT_IN_TRANSACTION: &str = "ERR Command not allowed inside a transaction";
 
 /// Runs commands on database 1 or 2.

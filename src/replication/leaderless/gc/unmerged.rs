@@ -33,7 +33,7 @@ impl Unmerged {
     pub(super) fn push(&mut self, record: &Record<'_>) {
         reached(Hook::UnmergedSaved);
         if self.selected.replace(record.db) != Some(record.db) {
-            self.command(&[b"SELECT", record.db.number().to_string().as_bytes()]);
+            self.command(&[b"SELECT", record.db.name().as_bytes()]);
         }
         let (key, value) = (record.key, record.value.unwrap_or_default());
         match record.expires_at_ms {
@@ -87,8 +87,11 @@ mod tests {
             )
         };
         let first = batch(&[(Db::QUORUM, None), (Db::EVENTUAL, None), (Db::EVENTUAL, Some(7))]);
-        assert_eq!(first.as_deref(), Some("SELECT 1 SET k v SELECT 2 SET k v SET k v PXAT 7"));
+        assert_eq!(
+            first.as_deref(),
+            Some("SELECT quorum SET k v SELECT eventual SET k v SET k v PXAT 7")
+        );
         assert_eq!(batch(&[]), None);
-        assert_eq!(batch(&[(Db::EVENTUAL, None)]).as_deref(), Some("SELECT 2 SET k v"));
+        assert_eq!(batch(&[(Db::EVENTUAL, None)]).as_deref(), Some("SELECT eventual SET k v"));
     }
 }

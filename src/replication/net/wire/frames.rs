@@ -201,11 +201,11 @@ frames! {
         66 Duplicate { incarnation: u64, address: &'a [u8] as Rest },
         /// The sender reaches a member at an address that differs from the one in the configuration.
         67 Address { member: NodeId, address: &'a [u8] as Rest },
-        /// Before a `Welcome`: at the sender the numbers 1 and 2 name strong databases.
+        /// Before a `Welcome`: at the sender the numbers 1 and 2 are open, and name strong databases.
         75 AllStrong,
-        /// Before a `Welcome`: the sender has not decided yet whether the numbers 1 and 2 name strong
-        /// databases, and takes the value of a member that has.
-        76 Undecided,
+        /// Before a `Welcome`: the sender has started with an empty directory, and has yet to learn whether the numbers
+        /// 1 and 2 are open. They select no level there.
+        76 NewDirectory,
         /// Before a `Welcome`: this incarnation of the sender has a sentinel port. `address` is where clients reach
         /// the sender; empty if that is where the members do.
         82 Sentinel { incarnation: u64, port: u16, address: &'a [u8] as Rest },

@@ -40,7 +40,7 @@ pub(crate) enum Change {
     Events(Events),
     FlushScripts,
     LoadScript(Arc<[u8]>),
-    /// Whether the numbers 1 and 2 are to name strong databases.
+    /// Whether the numbers 1 and 2 are to be open. Only a node of protocol 22 asks to close them.
     StrongDatabases(bool),
     Users(Edit),
 }

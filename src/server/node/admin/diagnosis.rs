@@ -1,6 +1,6 @@
 //! Finds what is wrong with a node, and says what to do about it.
 
-use super::{horizon, indexes, member_memory, shards::shard_problems, spill};
+use super::{horizon, indexes, member_memory, old_numbers, shards::shard_problems, spill};
 use crate::{
     Busy, Node,
     capacity::{
@@ -127,7 +127,7 @@ pub(crate) fn problems_to_log(
 fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, Advice)> + use<> {
     let ([disk_full, disk_low], [full, low]) = (disk_problems(node), memory_problems(node, now));
     let archive = archive_problem(node);
-    [disk_full, disk_low, archive, full, low, setting_problem(node), refusal_problem(node, now)]
+    [disk_full, disk_low, archive, full, low, old_numbers::problem(node)]
         .into_iter()
         .chain(node.standby_problems(now))
         .chain([acl_file_problem(node, now)])
@@ -280,7 +280,7 @@ fn stall_problems(node: &Node) -> [Option<(Kind, Advice)>; 2] {
 }
 
 /// Returns the names of the selected peers, separated by commas.
-fn names_of(node: &Node, is_selected: impl Fn(&Peer) -> bool) -> String {
+pub(super) fn names_of(node: &Node, is_selected: impl Fn(&Peer) -> bool) -> String {
     select(node, is_selected).to_string()
 }
 
@@ -290,38 +290,6 @@ fn select(node: &Node, is_selected: impl Fn(&Peer) -> bool) -> Who {
 
 fn unreached(node: &Node) -> Who {
     select(node, |peer| !peer.links.is_live())
-}
-
-fn setting_problem(node: &Node) -> Option<(Kind, Advice)> {
-    if node.numbering.is_stored() {
-        let text = "--strong-databases all has no effect at this node, because the cluster was switched to \
-                    default";
-        let steps = "remove the flag, or run quorate strong-databases all";
-        return node
-            .numbering
-            .overrides_flag()
-            .then(|| (Kind::DatabasesDiffer, Advice::by_hand(text, steps)));
-    }
-    let own = node.strong.log().all_are_strong;
-    let others = names_of(node, |peer| {
-        peer.links.is_live() && !peer.is_undecided && peer.all_are_strong != own
-    });
-    let (with, without) = if own { ("this node", &*others) } else { (&*others, "this node") };
-    let text = format!(
-        "--strong-databases all is set at {with} and not at {without}, so the numbers 1 and 2 name different \
-         databases there"
-    );
-    let steps = "restart nodes until all have the same setting, or run quorate strong-databases";
-    (!others.is_empty()).then(|| (Kind::DatabasesDiffer, Advice::by_hand(text, steps)))
-}
-
-fn refusal_problem(node: &Node, now: Now) -> Option<(Kind, Advice)> {
-    let text = "in the last 10 minutes clients were refused in database 1 or 2, which are not strong and lack most \
-                commands";
-    let steps = "let them use 0 or 3 to 15, or run quorate strong-databases all";
-    node.numbering
-        .has_recent_refusal(now.mono)
-        .then(|| (Kind::DatabaseRefusals, Advice::by_hand(text, steps)))
 }
 
 fn digest_problem(node: &Node) -> Option<(Kind, Advice)> {

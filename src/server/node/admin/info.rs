@@ -535,8 +535,7 @@ fn log(node: &Node, text: &mut String) {
     if let Some(shard_state) = node.tables.metadata.sharded() {
         line(text, format_args!("shard_id:{}", shard_state.me));
     }
-    // If all databases are strong, these two levels have no database number, so the Keyspace section omits them.
-    for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.log().all_are_strong) {
+    for db in [Db::QUORUM, Db::EVENTUAL] {
         line(text, format_args!("keys_{}:{}", db.name(), node.databases().live(db)));
     }
     line(text, format_args!("leader:{}", leader(node).map_or("", |id| members.name(id))));

@@ -1,14 +1,17 @@
 //! Key counts for each database that clients can select by number.
 
 use base::record::Db;
-use data::store::{
-    Databases,
-    strong::{StrongDb, Tables},
+use data::{
+    command::Selected,
+    store::{
+        Databases,
+        strong::{StrongDb, Tables},
+    },
 };
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Numbered {
-    pub(super) number: u8,
+    pub(super) number: u16,
     pub(super) level: Db,
     pub(super) keys: u64,
     pub(super) expiring: u64,
@@ -21,7 +24,7 @@ pub(super) struct Numbered {
 impl Numbered {
     pub(super) fn strong(tables: &Tables, db: StrongDb) -> Self {
         let counts = tables.keys.counts(db);
-        let (number, keys, expiring) = (db.number(), counts.keys, counts.expiring);
+        let (number, keys, expiring) = (db.number().into(), counts.keys, counts.expiring);
         let average_end = counts.ends.checked_div(expiring.into()).unwrap_or(0) as u64;
         let with_deadline = counts.with_deadline;
         Self { number, level: Db::STRONG, keys, expiring, average_end, with_deadline }
@@ -33,15 +36,15 @@ pub(super) fn numbered(
     databases: Databases<'_>,
     all_are_strong: bool,
 ) -> impl Iterator<Item = Numbered> {
-    let all = StrongDb::all().map(move |db| {
-        let number = db.number();
-        let level = Db::new(number).filter(|_| !all_are_strong).unwrap_or(Db::STRONG);
-        if level == Db::STRONG {
-            return Numbered::strong(databases.strong, db);
-        }
-        let (keys, expiring) = (databases.live(level), databases.expiring(level));
-        let average_end = databases.store.average_end(level);
-        Numbered { number, level, keys, expiring, average_end, with_deadline: 0 }
+    let open = StrongDb::all().filter(move |db| all_are_strong || !Selected::can_be_closed(*db));
+    let strong = open.map(move |db| Numbered::strong(databases.strong, db));
+    let levels = [Db::QUORUM, Db::EVENTUAL].map(|level| Numbered {
+        number: level.select_number(),
+        level,
+        keys: databases.live(level),
+        expiring: databases.expiring(level),
+        average_end: databases.store.average_end(level),
+        with_deadline: 0,
     });
-    all.filter(|db| db.keys > 0)
+    strong.chain(levels).filter(|db| db.keys > 0)
 }

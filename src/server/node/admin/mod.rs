@@ -13,6 +13,7 @@ mod member_memory;
 pub(crate) mod memory;
 mod metrics;
 pub(crate) mod observation;
+mod old_numbers;
 pub(crate) mod overview;
 pub(crate) mod pages;
 pub(crate) mod script_info;

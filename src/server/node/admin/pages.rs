@@ -138,7 +138,7 @@ fn levels(node: &Node, now: Now) -> [page::Level; Db::COUNT] {
             numbered(databases, node.strong.log().all_are_strong).filter(|one| one.level == db);
         let own = own.map(|one| page::Database { number: one.number, keys: one.keys });
         page::Level {
-            number: db.number(),
+            number: db.select_number(),
             level: db.name(),
             keys: databases.visible(db),
             keyspace: own.collect(),

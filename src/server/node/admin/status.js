@@ -324,15 +324,17 @@ function showNode(status) {
 
 function showLevels(status, before) {
   const seconds = before ? (status.uptime_ms - before.uptime_ms) / 1000 : 0;
-  const used = status.databases.filter(({ level, keys }) => level === "strong" || keys);
-  const rows = used.map(({ number, level, keys, keyspace, requests, latency_us }) => row([
-    [level, small(keyspace.map((db) => `db${db.number}:\u00a0${count(db.keys)}`).join(", "))],
+  const used = status.databases.filter(({ number, keys }) => number === 0 || keys);
+  const hasLevels = used.length > 1;
+  const requestsBefore = (level) => before.databases.find((it) => it.level === level).requests;
+  const rows = used.map(({ level, keys, keyspace, requests, latency_us }) => row([
+    [hasLevels ? level : "all", small(keyspace.map((db) => `db${db.number}:\u00a0${count(db.keys)}`).join(", "))],
     count(keys),
-    seconds > 0 ? count(Math.max(0, requests - before.databases[number].requests) / seconds) : NONE,
+    seconds > 0 ? count(Math.max(0, requests - requestsBefore(level)) / seconds) : NONE,
     took(latency_us?.p50),
     took(latency_us?.p99),
   ]));
-  fill("databases", [head(["level", "keys", "req/s", "median", "p99"]), element("tbody", rows)]);
+  fill("databases", [head([hasLevels ? "level" : "databases", "keys", "req/s", "median", "p99"]), element("tbody", rows)]);
 }
 
 function showSlow({ slow_groups }) {

@@ -46,7 +46,7 @@ pub(crate) struct Audited {
 #[derive(Clone, Debug)]
 struct Command {
     text: String,
-    db: u8,
+    db: u16,
     /// The command's index in its transaction.
     position: usize,
     is_server_command: bool,
@@ -176,7 +176,7 @@ impl Audited {
     }
 
     /// Adds a command that runs in database `db`. `position` is its index in the transaction, if there is one.
-    pub(crate) fn add(&mut self, (called, args): (&Spec, Args<'_>), db: u8, position: usize) {
+    pub(crate) fn add(&mut self, (called, args): (&Spec, Args<'_>), db: u16, position: usize) {
         let (text, is_server_command) =
             (words::shown(called, args), matches!(called.run, Run::Never));
         self.commands.push(Command { text, db, position, is_server_command });

@@ -1,5 +1,5 @@
-//! Delays the reply to one client: for DEBUG SLEEP, after a wrong password, and until the end of the turn after a
-//! CONFIG SET that changes limits. All others are served meanwhile.
+//! Delays the reply to one client: for DEBUG SLEEP, after a wrong password, until the end of the turn after a
+//! CONFIG SET that changes limits, and while SELECT waits for the numbers 1 and 2 to open. All others are served meanwhile.
 
 use crate::{
     LinkId,
@@ -9,12 +9,17 @@ use base::{
     proto::http::{Get, Refusal},
     time::{Instant, Now},
 };
-use data::acl::WRONG_PASSWORD;
+use data::{acl::WRONG_PASSWORD, command::Selected, store::strong::StrongDb};
 
 /// The reply to send after the delay.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) enum Delayed {
     Ok,
+    /// The refusal of a SELECT of a closed number, after which the connection is closed.
+    Select {
+        db: StrongDb,
+        refusal: &'static str,
+    },
     /// The refusal of AUTH, or of the given HTTP request.
     WrongPassword(Option<Get>),
 }
@@ -39,6 +44,16 @@ impl Sleeps {
         self.open.retain(|(_, (at, _), _)| *at != link);
     }
 
+    /// Completes each SELECT that waits for the numbers 1 and 2.
+    pub(crate) fn on_numbers_opened(&mut self, table: &mut Connections) {
+        self.open.retain(|&(_, caller, delayed)| {
+            let Delayed::Select { db, .. } = delayed else { return true };
+            table.change(caller.0, |client| client.connection.select(Selected::Strong(db)));
+            table.reply(caller, |writer| writer.ok());
+            false
+        });
+    }
+
     /// Sends the replies that are due, or all of them if the node is stopping.
     pub(crate) fn run(&mut self, now: Now, stops: bool, table: &mut Connections) {
         if self.open.is_empty() {
@@ -47,8 +62,12 @@ impl Sleeps {
         for (_, caller, reply) in
             self.open.extract_if(.., |(until, ..)| stops || *until <= now.mono)
         {
+            if matches!(reply, Delayed::Select { .. }) {
+                table.change(caller.0, |client| client.connection.shut());
+            }
             table.reply(caller, |writer| match reply {
                 Delayed::Ok => writer.ok(),
+                Delayed::Select { refusal, .. } => writer.error(refusal),
                 Delayed::WrongPassword(None) => writer.error(WRONG_PASSWORD),
                 Delayed::WrongPassword(Some(get)) => get.refuse(writer, Refusal::LOGIN),
             });

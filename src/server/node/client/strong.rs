@@ -131,7 +131,7 @@ fn audit(trail: &mut Trail, batch: &Batch, replies: &Replies, flush: Option<(Lin
 #[cold]
 fn sample_keys(now: Now, hot_keys: &mut HotKeys, batch: &Batch, replies: &Replies) {
     let (requests, mut apart) = (&batch.requests, replies.apart().iter().peekable());
-    let db = requests.context.db.number();
+    let db = requests.context.db.number().into();
     for (index, at) in (batch.first..batch.first + replies.len()).enumerate() {
         let apart_size =
             apart.next_if(|(of, _)| *of == index).map_or(0, |(_, apart)| match apart {

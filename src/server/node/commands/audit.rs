@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use crate::{audit::Audited, connections::state::Client};
-use base::proto::Args;
+use base::{proto::Args, record::Db};
 use data::{
     audit::{Author, Signature},
     command::Spec,
@@ -24,14 +24,17 @@ pub(super) fn begin_transaction(call: &mut Call<'_>) {
     }
     let mut request = Audited::new(signature(client), wall_ms);
     let connection = &mut client.connection;
-    let mut db = connection.db_number();
+    let mut db = connection.select_number();
     let queued = connection.multi.all_requests().iter();
     for (position, args) in queued.enumerate() {
         let Ok(called) = Spec::of(args) else { continue };
         if called.is_audited {
             request.add((called, args), db, position);
         }
-        db = connection.selected_by(called, args).unwrap_or(db);
+        // A transaction at a level can select no other database.
+        if connection.db() == Db::STRONG {
+            db = connection.selected_by(called, args).map_or(db, u16::from);
+        }
     }
     connection.replies.trail.begin(request);
 }
@@ -60,7 +63,10 @@ fn begin_audited(call: &mut Call<'_>, called: &'static Spec, args: Args<'_>) {
     }
     let mut request = Audited::new(signature(client), wall_ms);
     let connection = &mut client.connection;
-    let db = connection.strong.selects.map_or_else(|| connection.db_number(), |db| db.number());
+    let db = connection
+        .strong
+        .selects
+        .map_or_else(|| connection.select_number(), |db| db.number().into());
     request.add((called, args), db, 0);
     connection.replies.trail.begin(request);
 }

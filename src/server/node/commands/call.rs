@@ -204,11 +204,6 @@ impl Call<'_> {
         self.node.monitoring.observer.refuse(called, code);
     }
 
-    /// Counts a request that was refused only because database 1 or 2 is not strong.
-    pub(super) fn count_level_refusal(&mut self) {
-        self.node.numbering.on_refusal(self.now.mono);
-    }
-
     /// Counts a call when the last reply, which has to wait, is sent.
     #[inline]
     fn count_later(&mut self, called: &'static Spec, timed: Option<Db>) {
@@ -251,7 +246,7 @@ impl Call<'_> {
             }
             let client = self.node.clients.table.current();
             let address = client.client_info.addr().for_monitor();
-            monitors.note(self.now, (client.connection.db_number(), &address), called, args);
+            monitors.note(self.now, (client.connection.select_number(), &address), called, args);
         }
     }
 

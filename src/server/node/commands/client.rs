@@ -9,10 +9,7 @@ use crate::{
     },
     connections::{Connection, ReplyMode, Tracking, TrackingMode},
 };
-use base::{
-    proto::{Args, Stored, integer},
-    record::Db,
-};
+use base::proto::{Args, Stored, integer};
 use data::command::{
     CommandError::{self, Fixed, Syntax},
     args::{NOT_AN_INTEGER, number, too_many, word},
@@ -207,9 +204,6 @@ pub(super) fn unblock<'a>(
 
 pub(super) fn tracking<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     let options = tracking_options(args)?;
-    if options.is_some() && call.connection().db() != Db::STRONG {
-        call.count_level_refusal();
-    }
     let (caller, node) = (call.defer_alone(), &mut *call.node);
     node.clients.listeners.track(caller, options, &mut node.strong, &mut node.clients.table);
     Ok(())

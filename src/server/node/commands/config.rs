@@ -10,7 +10,6 @@ use crate::{
 };
 use base::{
     proto::{Args, Stored},
-    record::Db,
     time::Now,
 };
 use data::{
@@ -29,8 +28,8 @@ pub(crate) const NOT_ALONE: &str = "ERR with several shards, requirepass and not
     CONFIG SET of their own; nothing changed";
 const FIXED_BIND: &str =
     "ERR CONFIG SET failed (possibly related to argument 'bind') - it can be set only at the start";
-const IN_SWITCHED_DATABASE: &str =
-    "ERR STRONGDATABASES closes the connections of databases 1 and 2; SELECT 0 first";
+const NO_WAY_BACK: &str =
+    "ERR databases 1 and 2 can't be closed; select the levels as 1001 and 1002";
 
 pub(super) fn get<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let meter = call.node.meter();
@@ -169,17 +168,13 @@ pub(super) fn strong_databases<'a>(
     args: Args<'a>,
     _: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    let all_are_strong = match &word(args, 1).to_ascii_lowercase()[..] {
-        b"all" => true,
-        b"default" => false,
+    match &word(args, 1).to_ascii_lowercase()[..] {
+        b"all" => {}
+        b"default" => return Err(Fixed(NO_WAY_BACK)),
         _ => return Err(Syntax),
-    };
-    let connection = call.connection();
-    if connection.db() != Db::STRONG || matches!(connection.db_number(), 1 | 2) {
-        return Err(Fixed(IN_SWITCHED_DATABASE));
     }
     let caller = call.defer_alone();
-    call.node.switch_numbering(call.now, caller, all_are_strong);
+    call.node.open_numbers_by_hand(call.now, caller);
     Ok(())
 }
 

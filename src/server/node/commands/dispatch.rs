@@ -5,7 +5,7 @@ use std::iter::Peekable;
 use super::{
     access,
     call::{Call, Request},
-    cluster, leaderless, pages, pause, pubsub, strong,
+    closed_numbers, cluster, leaderless, pages, pause, pubsub, strong,
     table::{self, Function, Row},
     transaction,
 };
@@ -141,6 +141,9 @@ fn run_server_command(call: &mut Call<'_>, request: Request<'_>, row: Row) -> bo
     if access::admit(call, request) {
         match access::refusal(call).filter(|_| !row.is(table::SETUP)) {
             Some(refusal) => call.fail(request, refusal),
+            None if let Some(db) = closed_numbers::selected_by(call, request) => {
+                call.answer(request, |call, reply| closed_numbers::select(call, db, reply));
+            }
             None => call.answer(request, |call, reply| row.run(call, request.args, reply)),
         }
     }

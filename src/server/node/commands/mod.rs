@@ -17,6 +17,7 @@
 mod access;
 mod audit;
 mod call;
+mod closed_numbers;
 mod dispatch;
 mod leaderless;
 mod loading;

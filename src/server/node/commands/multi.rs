@@ -58,7 +58,6 @@ pub(super) fn refuse_watch<'a>(
         let max = call.node.clients.table.limits().request_size_max;
         fail(RequestError::TransactionSize { max }, reply)
     } else {
-        call.count_level_refusal();
         Err(CommandError::NeedsStrong { name: "WATCH" })
     }
 }

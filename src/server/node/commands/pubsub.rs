@@ -50,7 +50,6 @@ pub(super) fn intercept(call: &mut Call<'_>, request: Request<'_>) -> bool {
             connection.begin_reply();
             connection.multi.mark_broken();
             connection.say(style, |reply| reply.error(NO_TRACKING_HERE));
-            call.count_level_refusal();
             call.count_rejected(Some(called));
         }
         _ => return false,

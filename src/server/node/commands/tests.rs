@@ -119,9 +119,9 @@ fn a_refusal_keeps_its_place() {
 }
 
 #[test]
-fn a_strong_request_waits_for_those_of_database_1() {
+fn a_strong_request_waits_for_those_of_the_quorum_level() {
     let mut talk = Talk::new(Limits::DEFAULT);
-    assert_eq!(talk.send("SELECT 1\nGET a\nSELECT 7\nGET a\n"), [""; 0]);
+    assert_eq!(talk.send("SELECT quorum\nGET a\nSELECT 7\nGET a\n"), [""; 0]);
     assert!(
         talk.with(|connection, limits| connection.reply(Ticket(0), limits, |reply| reply.null()))
     );

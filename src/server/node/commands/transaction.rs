@@ -35,6 +35,8 @@ const WATCHED_ELSEWHERE: &str = data::use_strong!(
 /// The reason why a request is not queued. EXEC is then refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NotQueued {
+    /// The request selects the number 1 or 2, and those are closed.
+    Closed,
     /// Redis does not allow the command in a transaction.
     Forbidden,
     /// The transaction would have too many bytes.
@@ -65,6 +67,7 @@ pub(super) fn queue(call: &mut Call<'_>, request: Request<'_>) {
     }
     call.connection().say(request.style, |reply| match queued {
         Ok(()) => reply.simple("QUEUED"),
+        Err(NotQueued::Closed) => reply.error(Selected::CLOSED),
         Err(NotQueued::Forbidden) => reply.error("ERR Command not allowed inside a transaction"),
         Err(NotQueued::Full) => reply.error(RequestError::TransactionSize { max: size_max }),
         Err(NotQueued::OtherDb) => reply.error(
@@ -79,10 +82,7 @@ pub(super) fn queue(call: &mut Call<'_>, request: Request<'_>) {
             reply.error(format_args!("ERR {name} is not supported between MULTI and EXEC"));
         }
     });
-    if let Err(reason) = queued {
-        if reason == NotQueued::OtherLevel {
-            call.count_level_refusal();
-        }
+    if queued.is_err() {
         call.connection().multi.mark_broken();
         call.count_rejected(Some(request.called));
     }
@@ -176,6 +176,10 @@ fn may_queue(
     }
     let selected = args.get(1).filter(|_| called.name == "select");
     match selected.map(|word| Selected::of(word, connection.strong.context.all_are_strong)) {
+        // The rest of the transaction must not run in another database than the one that it is meant for.
+        Some(Err(_)) if selected.and_then(Selected::closable).is_some() => {
+            return Err(NotQueued::Closed);
+        }
         // An invalid SELECT fails when it is executed.
         Some(Err(_)) | None => {}
         Some(Ok(Selected::Level(selected))) if selected == db => {}

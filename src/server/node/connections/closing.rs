@@ -27,8 +27,7 @@ pub(crate) fn check_readers(now: Instant, all: &mut Connections) {
 }
 
 impl Connections {
-    /// Sets whether the numbers 1 and 2 name strong databases, and closes the connections whose selected database
-    /// changes meaning.
+    /// Sets whether the numbers 1 and 2 are open. If they are closed, so are the connections that have selected one.
     pub(crate) fn renumber(&mut self, all_are_strong: bool) {
         let mut affected = Vec::new();
         self.change_all(|link, client| {

@@ -114,7 +114,7 @@ impl Node {
             let Some(served) = served else { continue };
             self.clients.table.take_over(now, link, *served);
         }
-        // These clients were served before the log had determined which databases the numbers 1 and 2 select.
+        // These clients were served before the log had shown whether the numbers 1 and 2 are open.
         self.clients.table.renumber(self.strong.log().all_are_strong);
         self.forget_closed();
     }
@@ -543,7 +543,7 @@ impl Node {
     /// Passes what was committed in this turn to the Redis replicas.
     pub(crate) fn run_replicas(&mut self, now: Now) {
         let weaker_keys = self.clients.replicas.open_question().map(|id| {
-            let mut answers = weaker_keys::inquire(&mut self.peers, &self.cluster, id);
+            let mut answers = weaker_keys::inquire(&mut self.peers, id);
             answers.has_keys |= self.has_keys_of_weaker_levels();
             answers
         });

@@ -25,20 +25,10 @@ use strong::{Engine, Mark, Replicator};
 const MAY_HAVE_LOST_SHARD_STATE: &str = "this node is the only member of a shard and has lost a part of its log, \
     which may have said which slots it owns. Save its keys with `quorate backup DIR FILE`, and start it with \
     --cold-start: it then compares its slots with the other shards, and deletes the keys of those that they own";
-const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but \
-    these have keys; start without it, and run `quorate strong-databases all`, which says what happens to \
-    the keys";
-const HAS_WEAKER_KEYS: &str = "databases 1 and 2 have keys and are not strong, so an RDB file would lack them; use \
-    `quorate backup`, or run `quorate strong-databases all`";
+const HAS_WEAKER_KEYS: &str = "the levels quorum and eventual have keys from databases 1 and 2, which an RDB file \
+    would lack; use `quorate backup`, or copy them as `quorate status` advises";
 
 impl Node {
-    /// Returns the reason why this node must not run with the data that it has replayed, if there is one.
-    pub fn objection_to_data(&self) -> Option<&'static str> {
-        let hides_levels =
-            self.strong.log().all_are_strong && !self.strong.replicator.disk.were_all_strong;
-        (hides_levels && self.has_keys_of_weaker_levels()).then_some(HAS_OTHER_LEVELS)
-    }
-
     /// Returns the reason why this node must not run after the losses found in its directory, if there is one. Only its
     /// own log tells a shard which slots it owns (S1).
     pub fn objection_to_losses(&self, report: &log::Report) -> Option<&'static str> {
@@ -140,6 +130,7 @@ impl Node {
         self.resume_numbering(&found);
         self.with_cluster(now, |cluster, batch, _| cluster.maybe_bootstrap(batch));
         self.read_changed_users(now);
+        self.settle_numbering(now);
         self.maybe_start_voting(now);
         if self.cluster.is_lost() {
             self.begin_recovery(now);

@@ -122,7 +122,9 @@ impl Node {
     fn update_accounts(&mut self, now: Now) {
         self.read_changed_users(now);
         self.run_admission(now);
-        self.settle_numbering(now);
+        if self.numbering.is_pending() {
+            self.settle_numbering(now);
+        }
         if !self.clients.user_changes.is_empty() {
             self.answer_user_changes(now);
         }
@@ -186,7 +188,7 @@ impl Node {
         if observer.monitors.is_on() {
             for (db, request) in lua.take_monitored() {
                 if let Ok(called) = Spec::of(request.get(0)) {
-                    observer.monitors.note(now, (db, "lua"), called, request.get(0));
+                    observer.monitors.note(now, (db.into(), "lua"), called, request.get(0));
                 }
             }
             self.clients.table.feed_monitors(&mut self.monitoring);

@@ -181,8 +181,8 @@ impl Node {
             (Side::Dialed { to, live: false }, Frame::AllStrong) => {
                 self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.all_are_strong = true;
             }
-            (Side::Dialed { to, live: false }, Frame::Undecided) => {
-                self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.is_undecided = true;
+            (Side::Dialed { to, live: false }, Frame::NewDirectory) => {
+                self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.is_new = true;
             }
             (Side::Dialed { to, live: false }, Frame::Sentinel { incarnation, port, address }) => {
                 let client_port = ClientPort::decode(port, address).ok_or(Hangup::Unexpected)?;

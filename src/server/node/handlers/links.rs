@@ -156,8 +156,8 @@ impl Node {
         if self.strong.log().all_are_strong {
             self.links.send(link, &Frame::AllStrong);
         }
-        if self.numbering.is_undecided() {
-            self.links.send(link, &Frame::Undecided);
+        if self.numbering.is_new() && self.numbering.stored().is_none() {
+            self.links.send(link, &Frame::NewDirectory);
         }
         let incarnation = self.replica.incarnation();
         self.directory.introduce(incarnation, |frame| self.links.send(link, frame));
@@ -252,10 +252,6 @@ impl Node {
         // The peer may have restarted with other settings, or with a release that reports none.
         peer.settings = None;
         let duplicate = peer.on_answered_at_address(&self.replica, asked_ms, incarnation);
-        if !peer.is_undecided {
-            self.numbering.on_member_decided(peer.all_are_strong);
-            self.apply_numbering();
-        }
         self.close_all(now, duplicate);
         self.on_welcomed_anew(now, to, incarnation);
         self.directory.on_welcomed(to, incarnation, &self.members);

@@ -9,7 +9,7 @@
 //! | `frames` | all other frames on those links |
 //! | `voting` | the steps by which this node starts and stops voting |
 //! | `membership` | membership changes, and requests to transfer the leadership |
-//! | `numbering` | changes to which databases the numbers 1 and 2 select |
+//! | `numbering` | opening the database numbers 1 and 2 |
 //! | `shards` | the links to other shards, the requests for their strong databases, and the catalog that they share |
 //! | `leaderless` | the operations on databases 1 and 2 |
 //! | `users` | changes of users, and the users in the log |
@@ -31,7 +31,7 @@ pub(crate) mod loading;
 mod member_memory;
 mod membership;
 mod memory;
-mod numbering;
+pub(crate) mod numbering;
 mod ports;
 mod roles;
 mod shards;

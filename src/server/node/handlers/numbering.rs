@@ -1,29 +1,26 @@
-//! Feeds [`Numbering`](crate::numbering::Numbering) with what the node learns, and applies its value to the
-//! connections and the log.
+//! Opens the database numbers 1 and 2 once that can hide no key, and applies the state in
+//! [`Numbering`](crate::numbering::Numbering) to the connections and the log.
 
 use super::users::catalog_writer;
 use crate::{
-    Found, Node, StrongDatabases,
+    Found, Node,
     accounts::{admission::Stage, catalog_writer::Change},
     client::wait::Awaited,
     connections::state::Caller,
-    numbering::{self, Contents, INITIAL_KEY, Proposal},
+    numbering::{self, INITIAL_KEY, Numbering},
+    peers::{Peer, weaker_keys},
 };
 use base::{
     probe::{Mutant, planted},
+    protocol::Protocol,
     record::Db,
     time::Now,
 };
 use data::command::op::{Answer, Op};
 use log::Loss;
 
+/// The state of the numbers at this node.
 impl Node {
-    /// Sets the flag `--strong-databases`. Must be called before the log is replayed.
-    pub fn set_strong_databases(&mut self, flag: StrongDatabases) {
-        self.numbering.set_flag(flag);
-        self.strong.replicator.log.all_are_strong = self.numbering.all_are_strong();
-    }
-
     pub(crate) fn has_keys_of_weaker_levels(&self) -> bool {
         self.replica.store.live(Db::QUORUM) + self.replica.store.live(Db::EVENTUAL) > 0
     }
@@ -31,16 +28,16 @@ impl Node {
     /// Initializes the numbering from the data directory. Called after the log is replayed, and before the cluster can
     /// be bootstrapped in this incarnation.
     pub(crate) fn resume_numbering(&mut self, found: &Found) {
-        let (cluster, were_all_strong) =
-            (&self.cluster, self.strong.replicator.disk.were_all_strong);
-        let is_used = cluster.has_logged_bootstrap()
-            || cluster.is_restored()
-            || (self.has_keys_of_weaker_levels() && !were_all_strong);
-        self.numbering.on_recovered(match found.loss {
-            Loss::More => Contents::Damaged { were_all_strong },
-            Loss::None | Loss::Tail if is_used => Contents::Used { were_all_strong },
-            Loss::None | Loss::Tail => Contents::Empty,
-        });
+        let is_open_in_log = self.strong.replicator.disk.were_all_strong;
+        let is_used = self.cluster.has_logged_bootstrap()
+            || self.cluster.is_restored()
+            || found.loss == Loss::More
+            || (self.has_keys_of_weaker_levels() && !is_open_in_log);
+        self.numbering = if is_used || !has_fixed_numbers(self) {
+            Numbering::of_used_directory(is_used && is_open_in_log)
+        } else {
+            Numbering::of_new_directory()
+        };
         self.read_numbering();
     }
 
@@ -48,61 +45,27 @@ impl Node {
     pub(crate) fn read_numbering(&mut self) {
         let catalog = self.clients.accounts.catalog().map(|catalog| &**catalog);
         self.numbering.read_stored(catalog, &self.replica.store);
-        self.apply_numbering();
-    }
-
-    /// Applies the current value. If it has changed, closes the connections that have selected database 1 or 2. Their
-    /// clients reconnect and repeat SELECT, so that they don't keep using a different database than other clients under
-    /// the same number.
-    pub(crate) fn apply_numbering(&mut self) {
-        let all_are_strong = self.numbering.all_are_strong();
-        if self.strong.log().all_are_strong != all_are_strong {
-            self.strong.replicator.log.all_are_strong = all_are_strong;
-            tracing::info!("strong-databases is {}", numbering::name(all_are_strong));
-            self.clients.table.renumber(all_are_strong);
-            self.forget_closed();
-        }
-        // With `auto` the next start takes the value from the log, so it must be logged before the cluster is
-        // bootstrapped.
-        if self.numbering.is_auto() {
-            let mut entry = Vec::new();
-            self.strong.replicator.disk.write_numbering(all_are_strong, &mut entry);
-            self.group_commit.log_entries(&entry);
-        }
-    }
-
-    /// On a node with `auto`, stores the value `all` once every member is known to have it. Called at the end of a
-    /// turn.
-    #[inline]
-    pub(crate) fn settle_numbering(&mut self, now: Now) {
-        let is_open = self.numbering.is_undecided() || self.numbering.wants_to_store();
-        if !is_open || !self.votes() || self.peers.iter().any(|peer| !peer.links.is_live()) {
+        let is_open = self.numbering.is_open();
+        if std::mem::replace(&mut self.strong.replicator.log.all_are_strong, is_open) == is_open {
             return;
         }
-        self.numbering.on_all_reported();
-        if self.numbering.wants_to_store()
-            && self.shards.is_none()
-            && self.peers.iter().all(|peer| peer.all_are_strong)
-            && self.clients.accounts.admission.stage() == Stage::Current
-        {
-            catalog_writer!(self, now)
-                .write(&Op::set(INITIAL_KEY, numbering::name(true).as_bytes()));
-            self.read_changed_users(now);
+        self.clients.table.renumber(is_open);
+        if is_open {
+            self.clients.sleeps.on_numbers_opened(&mut self.clients.table);
         }
+        self.forget_closed();
     }
 
-    /// Handles STRONGDATABASES. Database 2 is served without a majority, so a member that missed the switch would
-    /// acknowledge writes that no client finds afterwards.
-    pub(crate) fn switch_numbering(&mut self, now: Now, caller: Caller, all_are_strong: bool) {
-        let change = Change::StrongDatabases(all_are_strong);
+    /// Handles STRONGDATABASES, which needs all members. One that runs release 0.4 serves the eventual level without a
+    /// majority, so if it missed the switch, it would acknowledge writes under the number 2 that no client finds.
+    pub(crate) fn open_numbers_by_hand(&mut self, now: Now, caller: Caller) {
+        let change = Change::StrongDatabases(true);
         let unreachable = self.peers.iter().find(|peer| !peer.links.is_live());
         if let Some(peer) = unreachable {
             let error = numbering::needs_member(self.members.name(peer.id));
             return self.clients.table.reply(caller, |reply| reply.error(&error));
         }
-        // Other shards count from the entry that adds them until their removal is committed.
-        let mut states = self.tables.metadata.shard_state().into_iter().chain(self.shard_state());
-        if self.has_several_shards() || states.any(|own| own.assignment.shards.len() > 1) {
+        if lists_other_shards(self) {
             return self.send_change(now, caller, change);
         }
         let answer = catalog_writer!(self, now).carry_out(&change);
@@ -114,19 +77,104 @@ impl Node {
         waits.answer_when_replicated(caller, answer, replica, log, Awaited::All, until);
     }
 
-    /// Called when the first shard of another cluster wants to add this cluster, but has a different value. Adopts that
-    /// value if this cluster is empty and its flag allows it.
-    pub(crate) fn consider_numbering(&mut self, now: Now, proposal: Proposal) {
-        let is_empty = self.tables.keys.totals().keys == 0
-            && !self.has_keys_of_weaker_levels()
-            && self.strong.shard.committed_state().is_none();
-        if is_empty
-            && self.numbering.accepts(proposal)
-            && self.numbering.all_are_strong() != proposal.all_are_strong
-        {
-            let change = Change::StrongDatabases(proposal.all_are_strong);
-            catalog_writer!(self, now).carry_out(&change);
-            self.read_changed_users(now);
+    /// Stores the cluster's value if this node has to. Called at the start, and at the end of each turn while the
+    /// numbering [is pending](Numbering::is_pending).
+    #[cold]
+    pub(crate) fn settle_numbering(&mut self, now: Now) {
+        let Some(is_open) = value_to_store(self, now) else { return };
+        let op = Op::set(INITIAL_KEY, numbering::name(is_open).as_bytes());
+        if catalog_writer!(self, now).write(&op) != Answer::Ok {
+            return;
+        }
+        if is_open && !self.numbering.is_open() && !self.numbering.is_new() {
+            tracing::info!("databases 1 and 2 are open now, because no member has keys at a level");
+        }
+        self.read_changed_users(now);
+    }
+}
+
+/// Whether the numbers never select a level at this node. Simulations let nodes act as release 0.4.
+fn has_fixed_numbers(node: &Node) -> bool {
+    node.cluster.own_protocol() >= Protocol::FIXED_NUMBERS
+}
+
+/// Whether this peer may still take writes to a level under the numbers 1 and 2.
+pub(crate) fn may_use_old_numbers(node: &Node, peer: &Peer) -> bool {
+    node.cluster.protocol_of(peer.id) < Some(Protocol::FIXED_NUMBERS)
+}
+
+/// Whether this node has to tell the leader of the first shard that it has no objection to opening the numbers.
+#[inline]
+pub(super) fn reports_empty_levels(node: &Node) -> bool {
+    node.numbering.is_pending() && has_fixed_numbers(node) && !node.has_keys_of_weaker_levels()
+}
+
+/// Whether there are other shards. They count from the entry that adds them until their removal is committed.
+fn lists_other_shards(node: &Node) -> bool {
+    let mut states = node.tables.metadata.shard_state().into_iter().chain(node.shard_state());
+    node.has_several_shards() || states.any(|own| own.assignment.shards.len() > 1)
+}
+
+/// Returns whether the numbers are open, if this node has to store that for the cluster now.
+fn value_to_store(node: &mut Node, now: Now) -> Option<bool> {
+    if !node.numbering.is_pending() || !has_fixed_numbers(node) {
+        return None;
+    }
+
+    // The first member of a new cluster stores the value with the bootstrap, before there is a leader.
+    let is_unset = node.numbering.stored().is_none();
+    let are_all_new_or_open = (node.numbering.is_new() || node.numbering.is_open())
+        && node.peers.iter().all(|peer| peer.is_new || peer.all_are_strong);
+    if is_unset && node.cluster.has_bootstrapped_empty() {
+        node.numbering.has_old_founder |= !are_all_new_or_open;
+        if !node.numbering.has_old_founder {
+            return Some(true);
         }
     }
+
+    // Otherwise the leader of the first shard decides, once it knows the records of its peers. A node that expects
+    // shards, and lacks the shard state, can't tell whom to ask.
+    let accounts = &node.clients.accounts;
+    let decides = node.raft().leads().is_some()
+        && accounts.catalog().is_none()
+        && node.is_in_first_shard()
+        && (node.shards.is_none() || node.shard_state().is_some())
+        && accounts.admission.stage() == Stage::Current
+        && accounts.agrees_with(&node.peers);
+    if !decides {
+        node.numbering.forget_question();
+        return None;
+    }
+
+    // Members may be open by their logs alone. The stored value carries that to those with new directories.
+    let is_open_peer = |peer: &Peer| peer.all_are_strong && !peer.is_new;
+    let is_open_somewhere = node.numbering.is_open() || node.peers.iter().any(is_open_peer);
+    let is_open_everywhere = is_unset && is_open_somewhere && are_all_new_or_open;
+    if is_open_everywhere || are_levels_empty(node, now) || planted(Mutant::OpensOverKeys) {
+        return Some(true);
+    }
+
+    // A new cluster that joins as a shard has stored that its numbers are open, so the first shard must override that.
+    let is_known_closed = !is_open_somewhere && !node.numbering.is_new();
+    (is_unset && is_known_closed && lists_other_shards(node)).then_some(false)
+}
+
+/// On the leader of the first shard: returns whether no member of any shard has keys at a level, and asks them if that
+/// is due. An answer counts only if it was given when no member could write under the old numbers any more.
+fn are_levels_empty(node: &mut Node, now: Now) -> bool {
+    let is_old = |peer| may_use_old_numbers(node, peer) && !planted(Mutant::OpensDuringUpgrade);
+    let is_unfit = |peer| is_old(peer) || !peer.links.is_live();
+    if node.has_keys_of_weaker_levels() || node.peers.iter().any(is_unfit) {
+        node.numbering.forget_question();
+        return false;
+    }
+    if lists_other_shards(node) {
+        return node.shards.as_mut().is_some_and(|shards| shards.poll_levels_empty(now.mono));
+    }
+    let id = node.numbering.question(now.mono, || node.clients.replicas.next_question());
+    let answers = weaker_keys::inquire(&mut node.peers, id);
+    if answers.up_to >= id && answers.has_keys {
+        node.numbering.on_keys_found(now.mono);
+    }
+    answers.up_to >= id && !answers.has_keys
 }

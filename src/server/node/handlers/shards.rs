@@ -8,7 +8,6 @@ use crate::{
     capacity::{memory, tracks_usage},
     connections::state::Caller,
     driver::target_of,
-    numbering::Proposal,
     setup::Setup,
     shards::{LocalStatus, Merging, Shards},
     wire::Frame,
@@ -184,22 +183,12 @@ impl Node {
         }
         if shards.take_inputs(now.mono, &mut self.strong, &self.tables) {
             let own = local_status!(self).own_state(&self.strong);
-            let numbering = Proposal {
-                all_are_strong: self.numbering.all_are_strong(),
-                is_stored: self.numbering.is_stored(),
-            };
-            self.with_strong(now, |strong, turn| {
-                shards.update_shard_state(&own, numbering, strong, turn)
-            });
+            self.with_strong(now, |strong, turn| shards.update_shard_state(&own, strong, turn));
         }
         if shards.lacks_libraries(&self.strong, &self.tables) {
             self.with_strong(now, |strong, turn| shards.copy_libraries(strong, turn));
         }
-        let proposed = shards.proposed_numbering.take();
         self.shards = Some(shards);
-        if let Some(proposal) = proposed {
-            self.consider_numbering(now, proposal);
-        }
     }
 
     /// Returns this node's combined counts of cross-slot requests.
@@ -324,8 +313,11 @@ impl Node {
         if self.clients.accounts.is_dirty {
             catalog_writer!(self, now).store_catalog();
         }
+        let reports_empty_levels = super::numbering::reports_empty_levels(self);
         let Some(shards) = &mut self.shards else { return };
-        for (caller, answer) in shards.run_catalog_changes(&mut catalog_writer!(self, now)) {
+        let finished =
+            shards.run_catalog_changes(&mut catalog_writer!(self, now), reports_empty_levels);
+        for (caller, answer) in finished {
             self.clients.accounts.changing.remove(&caller.0);
             self.answer_when_replicated(now, caller, answer);
         }

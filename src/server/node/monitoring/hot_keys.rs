@@ -116,7 +116,7 @@ impl HotKeys {
     pub(crate) fn on_command(
         &mut self,
         now: Instant,
-        db: u8,
+        db: u16,
         (called, args): (&Spec, Args<'_>),
         Cost { reply_size, nanos }: Cost,
     ) {
@@ -142,13 +142,13 @@ impl HotKeys {
     pub(crate) fn on_transaction<'a>(
         &mut self,
         now: Instant,
-        mut db: u8,
+        mut db: u16,
         commands: impl Iterator<Item = (Args<'a>, Cost)>,
     ) {
         for (args, cost) in commands {
             let Ok(called) = Spec::of(args) else { continue };
             if called.name == "select" {
-                let number = args.get(1).and_then(integer).and_then(|n| u8::try_from(n).ok());
+                let number = args.get(1).and_then(integer).and_then(|n| u16::try_from(n).ok());
                 db = number.filter(|n| usize::from(*n) < StrongDb::COUNT).unwrap_or(db);
             }
             self.on_command(now, db, (called, args), cost);

@@ -53,7 +53,7 @@ impl Monitors {
     pub(crate) fn note(
         &mut self,
         now: Now,
-        (db, address): (u8, &str),
+        (db, address): (u16, &str),
         called: &'static Spec,
         args: Args<'_>,
     ) {

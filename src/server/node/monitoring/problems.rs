@@ -22,7 +22,7 @@ pub(crate) enum Kind {
     Displaced,
     CatchingUp,
     NoLeader,
-    DatabasesDiffer,
+    OldDatabaseNumbers,
     KeysDiffer,
     ShardDown,
     MoveStuck,
@@ -32,7 +32,6 @@ pub(crate) enum Kind {
     MemberStalled,
     MemoryTooSmall,
     MemberTooSmall,
-    DatabaseRefusals,
     ArchiveBehind,
     LeaderBusy,
     ArchiveForeign,
@@ -62,7 +61,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 50] = [
+    pub(crate) const NAMES: [&str; 49] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -77,7 +76,7 @@ impl Kind {
         "displaced",
         "catching_up",
         "no_leader",
-        "databases_differ",
+        "old_database_numbers",
         "keys_differ",
         "shard_down",
         "move_stuck",
@@ -87,7 +86,6 @@ impl Kind {
         "member_stalled",
         "memory_too_small",
         "member_too_small",
-        "database_refusals",
         "archive_behind",
         "leader_busy",
         "archive_foreign",
@@ -133,9 +131,7 @@ impl Kind {
             Self::LeaseLapses => Some("lease"),
             Self::EvictsNothing => Some("eviction"),
             Self::SettingsDiffer => Some("settings"),
-            Self::DatabasesDiffer | Self::DatabaseRefusals | Self::KeysNotCopied => {
-                Some("databases")
-            }
+            Self::OldDatabaseNumbers | Self::KeysNotCopied => Some("databases"),
             Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
                 Some("shards")
             }

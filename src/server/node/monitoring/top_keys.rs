@@ -7,6 +7,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use base::record::Db;
 use data::acl::User;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -41,7 +42,7 @@ pub(crate) struct TopKeys {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Counted {
-    pub(crate) db: u8,
+    pub(crate) db: u16,
     pub(crate) name: Box<[u8]>,
     pub(crate) figures: Figures,
     /// The most that the key can have had before it was added.
@@ -55,7 +56,7 @@ impl Counted {
 }
 
 impl TopKeys {
-    pub(crate) fn add(&mut self, db: u8, key: &[u8], figures: Figures) {
+    pub(crate) fn add(&mut self, db: u16, key: &[u8], figures: Figures) {
         if self.keys.len() >= KEYS_MAX {
             self.prune();
         }
@@ -70,7 +71,8 @@ impl TopKeys {
     pub(crate) fn seen_by(&self, user: &User) -> Self {
         let mut seen = self.clone();
         seen.keys.retain(|_, Counted { db, name, .. }| {
-            user.sees_all(*db) || (name.len() < NAME_SIZE_MAX && user.sees(*db, name))
+            let db = Db::selected_by(*db).map_or(*db as u8, Db::number);
+            user.sees_all(db) || (name.len() < NAME_SIZE_MAX && user.sees(db, name))
         });
         seen
     }

@@ -56,10 +56,10 @@ pub(crate) struct Peer {
     pub(crate) is_outdated: bool,
     /// Whether the configuration allows the peer to lead.
     is_candidate: bool,
-    /// Whether the numbers 1 and 2 named strong databases at the peer when it welcomed this node.
+    /// Whether the numbers 1 and 2 were open at the peer when it welcomed this node.
     pub(crate) all_are_strong: bool,
-    /// Whether the peer's value of `all_are_strong` was still provisional.
-    pub(crate) is_undecided: bool,
+    /// Whether the peer has started with an empty directory, and knew no stored value for those numbers.
+    pub(crate) is_new: bool,
     /// What the peer has last reported of its settings.
     pub(crate) settings: Option<SharedSettings>,
     pub(crate) logs: Logs,
@@ -107,7 +107,7 @@ impl Peer {
             is_outdated: false,
             is_candidate: true,
             all_are_strong: false,
-            is_undecided: false,
+            is_new: false,
             settings: None,
             logs: Logs::default(),
             callers: Callers::default(),
@@ -146,7 +146,7 @@ impl Peer {
         replica.with_stream(self.id, Stream::on_link_gone);
         self.votes = false;
         self.all_are_strong = false;
-        self.is_undecided = false;
+        self.is_new = false;
 
         self.logs.sent_dialed = Seq(0);
         self.users.received = None;

@@ -1,15 +1,11 @@
-//! Asks the other members whether they have keys in the weaker databases.
+//! Asks the other members whether they have keys at the levels `quorum` and `eventual`.
 //!
-//! An RDB file has only the strong databases, so a dump is refused if there are such keys. This node may not have
-//! received them yet: a write to them is acknowledged without it. A member of protocol 21 can't be asked.
+//! This node may not have received such keys yet, because a write to a level is acknowledged without it. They rule out
+//! a dump, since an RDB file has only the strong databases. They also keep the [numbers](crate::numbering) 1 and 2
+//! closed.
 
 use super::Peers;
 use crate::wire::Frame;
-use base::protocol::Protocol;
-use cluster::Cluster;
-
-/// The version that has introduced [`Frame::AskWeakerKeys`].
-const SINCE: Protocol = Protocol(22);
 
 /// What the connected members have answered.
 #[derive(Clone, Copy, Debug)]
@@ -20,13 +16,11 @@ pub(crate) struct Answers {
 }
 
 /// Sends the question `id` to the connected members that have not got it, and returns the answers so far.
-pub(crate) fn inquire(peers: &mut Peers, cluster: &Cluster, id: u64) -> Answers {
+pub(crate) fn inquire(peers: &mut Peers, id: u64) -> Answers {
     let mut answers = Answers { up_to: if peers.have_quorum() { id } else { 0 }, has_keys: false };
     for peer in peers.iter_mut().filter(|peer| peer.links.is_live()) {
-        if cluster.protocol_of(peer.id).min(Some(cluster.own_protocol())) < Some(SINCE) {
-            continue;
-        }
-        if std::mem::replace(&mut peer.inquiry.asked, id) < id {
+        if peer.inquiry.asked < id {
+            peer.inquiry.asked = id;
             peer.ask(&Frame::AskWeakerKeys { id });
         }
         answers.up_to = answers.up_to.min(peer.inquiry.answered);

@@ -129,6 +129,12 @@ impl Replicas {
         self.turn_on(now, strong);
     }
 
+    /// Returns the number for a question about keys at the levels that another part of the node asks.
+    pub(crate) const fn next_question(&mut self) -> u64 {
+        self.questions += 1;
+        self.questions
+    }
+
     /// Returns the number of the latest question to the members, if a dump may still need their answers.
     pub(crate) fn open_question(&self) -> Option<u64> {
         let waits = |replica: &Replica| {

@@ -100,10 +100,19 @@ impl Shards {
         })
     }
 
-    /// Advances the pending changes. Returns the finished ones, with their answers.
+    /// On the leader of the first shard: returns whether no member of any shard has keys at a level, and asks them if
+    /// that is due.
+    pub(crate) fn poll_levels_empty(&mut self, now: Instant) -> bool {
+        let Some(shard_state) = &self.shard_state else { return false };
+        self.catalog_sync.leader.poll_levels_empty(now, &shard_state.assignment, &self.origins)
+    }
+
+    /// Advances the pending changes. Returns the finished ones, with their answers. With `reports_empty_levels`, this
+    /// node ends each sync round with [`Question::EmptyLevels`](super::message::Question::EmptyLevels).
     pub(crate) fn run_catalog_changes(
         &mut self,
         catalog_writer: &mut CatalogWriter<'_>,
+        reports_empty_levels: bool,
     ) -> Vec<(Caller, Answer<'static>)> {
         let CatalogSync { leader, client } = &mut self.catalog_sync;
         if let Some(shard_state) = &self.shard_state {
@@ -119,7 +128,8 @@ impl Shards {
             self.shard_links.get_mut(&ShardId::FIRST),
             self.assignment.as_ref().map(|assignment| &assignment.catalog),
         );
-        let finished = client.run(shard_link, (catalog, &self.timing), catalog_writer);
+        let finished =
+            client.run(shard_link, (catalog, &self.timing), catalog_writer, reports_empty_levels);
         let written = self.shard_links.get(&ShardId::FIRST).and_then(ShardLink::link_with_output);
         written.into_iter().for_each(|link| self.links.mark_dirty(link));
         finished

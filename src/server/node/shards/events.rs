@@ -242,7 +242,7 @@ impl Shards {
             Question::Invite { id, assignment } => {
                 (self.invited, self.needs_update) = (Some((id, assignment)), true)
             }
-            Question::Numbering(proposal) => self.proposed_numbering = Some(proposal),
+            Question::Numbering { .. } => {}
             _ if !is_own => return None,
             Question::Relay { .. } | Question::Transfer { .. }
                 if !is_greeted
@@ -251,7 +251,8 @@ impl Shards {
                 tracing::warn!("{}", Protocol::too_old("a node of another shard"));
                 return None;
             }
-            Question::Catalog(query) => self.catalog_sync.leader.queries.push((origin, query)),
+            Question::Catalog(query) => self.catalog_sync.leader.on_query(origin, query),
+            Question::EmptyLevels => self.catalog_sync.leader.on_empty_levels(origin),
             Question::Crossings(count) => {
                 self.survey.on_count(count);
                 self.needs_update = true;

@@ -8,7 +8,7 @@ use super::{
     pubsub::message::{PubSubRequest, PubSubResponse},
     survey::CrossSlotCount,
 };
-use crate::{monitoring::bulletin::Bulletin, numbering::Proposal};
+use crate::monitoring::bulletin::Bulletin;
 use base::{
     limits::RequestLimits,
     members::MemberAddress,
@@ -48,6 +48,9 @@ net::messages! {
         /// Sent by nodes of protocol 22, and ignored. A node of protocol 21 leaves the details out of its bulletins
         /// unless it gets this question, and is thereby recognised as too old.
         5 [u64::MAX - 1] Details,
+        /// Follows the end of a sync round while the numbers 1 and 2 are closed: the origin has no keys at the levels.
+        /// A node of protocol 22 takes this for `Gone`, and finds no such batch.
+        5 [u64::MAX - 2] EmptyLevels,
         /// Cancels the batch with this number, because its replies are not needed.
         5 Gone { number: u64 },
         /// Asks for the outcome of batch `number`, which was addressed to `term` or an earlier one, after entry `since`
@@ -63,8 +66,9 @@ net::messages! {
         40 Levels(question: levels::Question),
         /// Asks a leader that has sent [`Answer::Stamps`] for its committed libraries.
         9 Libraries,
-        /// Proposes the `strong-databases` setting to a cluster that is to become a shard, and differs in it.
-        8 Numbering(proposal: Proposal),
+        /// A leader of protocol 22 sends this to a joining cluster whose numbers 1 and 2 differ from its own. It is
+        /// ignored, so that leader does not add the cluster.
+        8 Numbering { all_are_strong: bool, is_stored: bool },
         /// Asks for the serving node's state.
         1 Ping,
         2 Relay { term: Term, number: u64, wait: Option<BlockProgress<'a>>, requests: &'a [u8] as Rest },
@@ -115,6 +119,7 @@ net::messages! {
         pub(super) bytes: u64,
         /// The `max-memory` setting; 0 for no limit.
         pub(super) memory_max: u64,
+        /// Whether the numbers 1 and 2 are open. Only a leader of protocol 22 looks at that.
         pub(super) all_are_strong: bool,
         /// A shard to which this one can't move slots, and why.
         pub(super) obstacle: Option<(ShardId, Obstacle)> as Omitted,
@@ -229,12 +234,6 @@ net::encodings! {
         |fields| fields.u8().map(|position| (position < u8::MAX).then_some(position));
 }
 
-net::codec! {
-    struct Proposal as Plain {
-        (all_are_strong, is_stored) => Proposal { all_are_strong, is_stored },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -265,7 +264,8 @@ mod tests {
             Question::Details,
             Question::Transfer { term, transfer },
             Question::Invite { id: ShardId(1), assignment: TargetAssignment::first(2, 16) },
-            Question::Numbering(Proposal { all_are_strong: true, is_stored: false }),
+            Question::Numbering { all_are_strong: true, is_stored: false },
+            Question::EmptyLevels,
             listen(None),
             listen(Some(Index(3))),
             Question::PubSub(PubSubRequest::Reaches(ShardId(1))),

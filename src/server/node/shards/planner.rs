@@ -23,8 +23,6 @@ const INCOMPLETE: &str =
     "not all its members are up and in reach of its leader, and one may hold keys; start them";
 const WRITTEN_TO: &str = "it has taken writes while it was being added, and serves no more; `quorate backup DIR` \
     saves those keys; then start it with empty directories";
-const OTHER_DATABASES: &str =
-    "it differs in --strong-databases; start its nodes with --strong-databases auto";
 const TOO_MANY_USERS: &str =
     "with several shards the rules of all users may take 1 MiB; delete some users";
 const NO_COUNTS: &str = "not all members of shard 0 have told whether requests need several slots; check their \
@@ -110,7 +108,6 @@ impl Planner<'_> {
     pub(super) fn invited(&self, assignment: &TargetAssignment) -> Vec<ShardId> {
         let is_suitable = |shard: &&Shard| {
             self.candidate(shard.id).is_some_and(|state| !state.role.lacks_users)
-                && !self.has_other_numbering(shard.id)
                 && self.is_free(assignment, shard.id)
                 && self.objection(assignment, shard).is_none()
         };
@@ -120,25 +117,11 @@ impl Planner<'_> {
         joining.filter(|_| is_clear).filter(is_suitable).map(|shard| shard.id).collect()
     }
 
-    /// Returns the joining clusters that must first change `strong-databases`, which decides what databases 1 and 2
-    /// are.
-    pub(super) fn to_renumber(&self, assignment: &TargetAssignment) -> Vec<ShardId> {
-        assignment
-            .those(Phase::Joining)
-            .map(|shard| shard.id)
-            .filter(|id| self.has_other_numbering(*id))
-            .collect()
-    }
-
     /// Whether a joining shard has yet to commit the last change of users, which has not waited for it (U4).
     fn awaits_users(&self, shard: ShardId, catalog: &Catalog) -> bool {
         let has_them = catalog.users_stamp() >= self.users_stamp
             && self.shard_links.has_assignment(shard, catalog.number);
         self.users_stamp > 0 && catalog.is_whole() && !has_them
-    }
-
-    fn has_other_numbering(&self, shard: ShardId) -> bool {
-        self.candidate(shard).is_some_and(|state| state.all_are_strong != self.own.all_are_strong)
     }
 
     fn state_of_leader(&self, shard: ShardId) -> Option<&State> {
@@ -189,9 +172,6 @@ impl Planner<'_> {
                 state.keys
             ),
             0 if state.role.lacks_users => return is_late.then(|| INCOMPLETE.to_owned()),
-            0 if state.all_are_strong != self.own.all_are_strong => {
-                return is_late.then(|| OTHER_DATABASES.to_owned());
-            }
             0 if (1..share).contains(&state.memory_max) => {
                 let (share, most) = (size(share), size(state.memory_max));
                 format!(

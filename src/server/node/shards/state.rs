@@ -17,7 +17,6 @@ use super::{
 use crate::{
     Action, LinkId,
     monitoring::bulletin::Bulletin,
-    numbering::Proposal,
     ports::{
         cluster::{self, Topology},
         directory::{Directory, Mode},
@@ -67,8 +66,6 @@ pub(crate) struct Shards {
     /// A pending invitation from the first shard for this node's cluster to become a shard: the new ID, and the
     /// assignment.
     pub(super) invited: Option<(ShardId, TargetAssignment)>,
-    /// The `strong-databases` setting that the first shard of another cluster has proposed in this turn.
-    pub(crate) proposed_numbering: Option<Proposal>,
     /// The latest bulletin of each shard, until the node takes it.
     pub(super) bulletins: BTreeMap<ShardId, Bulletin>,
     pub(super) survey: Survey,
@@ -235,7 +232,6 @@ impl Shards {
             mail: Vec::new(),
             kill_mail: Vec::new(),
             invited: None,
-            proposed_numbering: None,
             survey: Survey::default(),
             review: Review::default(),
             pace: None,

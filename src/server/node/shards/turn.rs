@@ -12,7 +12,7 @@ use super::{
     state::{LocalStatus, Shards},
     survey::{self, CrossSlotCount},
 };
-use crate::{Action, numbering::Proposal, tracking::Trackers};
+use crate::{Action, tracking::Trackers};
 use base::{
     members::Votes,
     record::NodeId,
@@ -85,7 +85,6 @@ impl Shards {
     pub(crate) fn update_shard_state(
         &mut self,
         own: &State,
-        numbering: Proposal,
         strong: &mut Engine,
         turn: &mut Turn<'_>,
     ) {
@@ -101,7 +100,7 @@ impl Shards {
             users_stamp: turn.tables.metadata.users().catalog.number,
         };
         let (slots, mut invited) = (turn.tables.keys.slots(), Vec::new());
-        let (libraries, mut to_renumber) = (turn.tables.metadata.libraries().stamp, Vec::new());
+        let libraries = turn.tables.metadata.libraries().stamp;
         let may_join = |(_, assignment): &(ShardId, TargetAssignment)| {
             own.keys == 0
                 && !own.role.lacks_users
@@ -119,7 +118,6 @@ impl Shards {
             }
             let assignment = if shard_state.me == ShardId::FIRST {
                 invited = planner.invited(&shard_state.assignment);
-                to_renumber = planner.to_renumber(&shard_state.assignment);
                 planner.next(&shard_state.assignment, libraries)
             } else {
                 self.assignment
@@ -128,10 +126,6 @@ impl Shards {
             };
             assignment.map(|assignment| ShardState { assignment, ..shard_state.clone() })
         });
-        for id in to_renumber {
-            self.shard_links.ask(id, &Question::Numbering(numbering));
-            self.is_dirty = true;
-        }
         for (id, assignment) in
             invited.into_iter().filter_map(|id| Some((id, self.assignment.clone()?)))
         {

@@ -58,8 +58,6 @@ pub(crate) struct EarlyClients<'a> {
     pub(crate) loading: &'a Loading,
     pub(crate) limits: Limits,
     pub(crate) links_max: usize,
-    /// A guess at whether databases 1 and 2 are strong databases. The node corrects it when it takes over.
-    pub(crate) all_are_strong: bool,
     /// Provides the sentinel port and the cluster port.
     pub(crate) access: &'a AccessOptions,
     pub(crate) links: EarlyLinks,
@@ -237,7 +235,8 @@ impl EarlyClients<'_> {
             let first = Ticket(self.links.count << 32);
             self.links.count += 1;
             let mut connection = Box::new(Connection::numbered(self.links.count, first));
-            connection.set_all_strong(self.all_are_strong);
+            // If the numbers 1 and 2 turn out to be closed, the node closes the clients that have selected one.
+            connection.set_all_strong(true);
             if only_pages {
                 connection.serve_only_pages();
             }
@@ -401,7 +400,6 @@ mod tests {
             loading: &loading,
             limits: Limits::DEFAULT,
             links_max: 10,
-            all_are_strong: true,
             access: &AccessOptions { sentinel, cluster, ..AccessOptions::default() },
             links: EarlyLinks::default(),
         };

@@ -36,7 +36,6 @@ pub fn idle_while<T>(
         loading: &loading,
         limits: Limits { held_max: 0, ..Limits::DEFAULT },
         links_max: links_max(1),
-        all_are_strong: true,
         access,
         links: EarlyLinks::default(),
     };

@@ -55,7 +55,6 @@ pub struct DataOptions {
     /// Whether to take part in a disaster recovery start. The node then does not vote until that has happened, or until
     /// it has recovered.
     pub disaster_start: bool,
-    pub strong_databases: node::StrongDatabases,
     /// The setting `max-process-memory` in bytes, or 0.
     pub process_max: u64,
     pub spill: SpillSettings,
@@ -183,7 +182,6 @@ pub(crate) fn start_empty(
         node.set_spill(spill);
     }
     let incarnation = now.wall_ms.max(1);
-    node.set_strong_databases(options.strong_databases);
     node.recovered(now, Found { incarnation, directory_id: incarnation, ..Found::default() });
     Ok(Recovered { report: Report { fresh: true, ..Report::default() }, took: Duration::ZERO })
 }
@@ -234,8 +232,7 @@ pub(crate) fn open(
         remove_checkpoints(&mut directory).map_err(|e| failed(e.into()))?;
     }
     let opened = opened?;
-    let of_losses = node.objection_to_losses(&opened.report).filter(|_| !disaster);
-    if let Some(why) = node.objection_to_data().or(of_losses) {
+    if let Some(why) = node.objection_to_losses(&opened.report).filter(|_| !disaster) {
         return Err(NodeError::Incompatible { path: options.path.clone(), why });
     }
     let found = Found::of(&opened, disaster);
@@ -257,7 +254,6 @@ fn replay_files(
     node: &mut Node,
     on_progress: &mut dyn FnMut(Progress),
 ) -> Result<Opened<Directory>, NodeError> {
-    node.set_strong_databases(options.strong_databases);
     let replay = RefCell::new(Replay::new(node, process_limit(options.process_max), now.wall_ms));
     let goes_on = || replay.borrow().overflow.is_none();
     let mut visit = |entry: Entry<'_>| replay.borrow_mut().take(entry);

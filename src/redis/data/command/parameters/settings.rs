@@ -280,7 +280,7 @@ settings! {
     requests.value_size_max,
         config "proto-max-bulk-len", flag "proto-max-bulk-len" "SIZE",
         help "Refuse larger values and elements",
-        details "The range is 1mb to 512mb. Databases 1 and 2 allow at most 16mb.",
+        details "The range is 1mb to 512mb. The levels quorum and eventual allow at most 16mb.",
         parse size_limit(text, STRONG_VALUE_SIZE_MAX);
 
     request_size_max: usize = limits.request_size_max,

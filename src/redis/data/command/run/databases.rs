@@ -20,9 +20,8 @@ use base::{
 const OUT_OF_RANGE: &str = "ERR DB index is out of range";
 const NOT_32_BITS: &str =
     "ERR value is out of range, value must between -2147483648 and 2147483647";
-const NOT_STRONG: &str = crate::use_strong!(
-    "ERR databases 1 and 2 have other consistency levels, and can't be part of an atomic request; "
-);
+const NOT_STRONG: &str =
+    crate::use_strong!("ERR the levels quorum and eventual can't be part of an atomic request; ");
 const NOT_PERMITTED: &str = "NOPERM No permissions to access database";
 
 /// The database that SELECT chooses.
@@ -34,11 +33,17 @@ pub enum Selected {
 }
 
 impl Selected {
-    /// Resolves a database number or the name of a consistency level. If `all_are_strong` is set, the quorum and
-    /// eventual levels can be selected only by name.
+    /// The error for the numbers 1 and 2 while they are closed.
+    pub const CLOSED: &str = "ERR databases 1 and 2 are closed, because these numbers used to select the levels \
+        quorum and eventual. To open them, send STRONGDATABASES all, and copy the keys with: quorate backup --from \
+        NODE - | quorate restore - --to NODE --only-db quorum=1 --only-db eventual=2. To stay at a level, select \
+        1001 or 1002";
+
+    /// Resolves a database number or the name of a consistency level. The numbers 1 and 2 are closed unless
+    /// `all_are_strong` is set.
     ///
     /// # Errors
-    /// If there is no such database.
+    /// If there is no such database, or its number is closed.
     pub fn of(word: &[u8], all_are_strong: bool) -> Result<Self, CommandError<'static>> {
         match Db::ALL.into_iter().find(|db| word.eq_ignore_ascii_case(db.name().as_bytes())) {
             Some(Db::STRONG) => Ok(Self::Strong(StrongDb::FIRST)),
@@ -47,11 +52,31 @@ impl Selected {
         }
     }
 
+    /// Returns the database that `word` selects, if it is one of the numbers that can be closed.
+    #[must_use]
+    pub fn closable(word: &[u8]) -> Option<StrongDb> {
+        match Self::of(word, true) {
+            Ok(Self::Strong(db)) if Self::can_be_closed(db) => Some(db),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
+    /// Whether the number of this database has selected a level in earlier releases.
+    #[must_use]
+    pub const fn can_be_closed(db: StrongDb) -> bool {
+        matches!(db.number(), 1 | 2)
+    }
+
     fn numbered(number: i64, all_are_strong: bool) -> Result<Self, CommandError<'static>> {
         let number = i32::try_from(number).map_err(|_| Fixed(NOT_32_BITS))?;
-        let db = u8::try_from(number).ok().and_then(StrongDb::new).ok_or(Fixed(OUT_OF_RANGE))?;
-        let level = Db::new(db.number()).filter(|level| *level != Db::STRONG && !all_are_strong);
-        Ok(level.map_or(Self::Strong(db), Self::Level))
+        match u8::try_from(number).ok().and_then(StrongDb::new) {
+            Some(db) if Self::can_be_closed(db) && !all_are_strong => Err(Fixed(Self::CLOSED)),
+            Some(db) => Ok(Self::Strong(db)),
+            None => {
+                let level = u16::try_from(number).ok().and_then(Db::selected_by);
+                level.map(Self::Level).ok_or(Fixed(OUT_OF_RANGE))
+            }
+        }
     }
 
     fn usable(self, tx: &Tx<'_>) -> Result<StrongDb, CommandError<'static>> {

@@ -26,8 +26,6 @@ pub(super) enum Work<'a> {
 pub(super) struct Counts {
     /// Number of commands that performed an operation.
     pub(super) with_keys: u32,
-    /// Number of commands that were refused because the database is not strong.
-    needing_strong: u32,
     /// The commands of a transaction, each with its error code if it failed, and its nanoseconds.
     queued: Vec<(&'static Spec, Option<&'static str>, u64)>,
 }
@@ -82,10 +80,7 @@ impl Counts {
                 }
                 combined_error(&performed.errors, performed.operations, called.may_write)?
             }
-            Err(error) => {
-                self.needing_strong += u32::from(error.needs_strong_database());
-                error.in_style(reply.style())
-            }
+            Err(error) => error.in_style(reply.style()),
         };
         reply.rewind(start);
         reply.error(&error);
@@ -96,13 +91,12 @@ impl Counts {
     #[inline(always)]
     pub(super) fn add_to(self, node: &mut Node, db: Db, since: Instant, now: Instant) {
         // Most requests are one command that has worked, which is counted already.
-        if self.needing_strong > 0 || !self.queued.is_empty() {
+        if !self.queued.is_empty() {
             self.add_all_to(node, db, since, now);
         }
     }
 
     fn add_all_to(self, node: &mut Node, db: Db, since: Instant, now: Instant) {
-        (0..self.needing_strong).for_each(|_| node.numbering.on_refusal(now));
         for (called, failed, nanos) in self.queued {
             node.monitoring.observer.count(called, failed);
             node.monitoring.observer.time(called, &[nanos]);

@@ -1,7 +1,7 @@
 //! The state of a connection that gets unrequested output: by Pub/Sub, CLIENT TRACKING or PSYNC.
 
 pub(crate) const NO_TRACKING_HERE: &str = data::use_strong!(
-    "ERR CLIENT TRACKING needs a strong database: no node sees all changes of databases 1 and 2 in time; "
+    "ERR CLIENT TRACKING needs a strong database: no node sees all changes of the levels quorum and eventual in time; "
 );
 
 /// The keys for which a client receives invalidations.

@@ -211,10 +211,11 @@ impl Connection {
         if may_select { Ok(()) } else { Err(Denied::Database) }
     }
 
-    /// Returns the number of the database that a request selects, if it is a valid SELECT.
+    /// Returns the [number](Connection::db_number) of the database that a request selects, if it is a valid SELECT. A
+    /// closed number counts too, since its SELECT may wait until it is open.
     pub(crate) fn selected_by(&self, called: &Spec, args: Args<'_>) -> Option<u8> {
         let word = args.get(1).filter(|_| called.name == "select")?;
-        Some(match Selected::of(word, self.strong.context.all_are_strong).ok()? {
+        Some(match Selected::of(word, true).ok()? {
             Selected::Level(db) => db.number(),
             Selected::Strong(db) => db.number(),
         })
@@ -277,18 +278,22 @@ impl Connection {
         }
     }
 
-    /// Sets whether the numbers 1 and 2 name strong databases. Returns true if that changes the meaning of the
-    /// database that the client has selected.
+    /// Sets whether the numbers 1 and 2 are open. Returns true if they are closed, and the client has selected one.
     pub fn set_all_strong(&mut self, all_are_strong: bool) -> bool {
-        let before = std::mem::replace(&mut self.strong.context.all_are_strong, all_are_strong);
-        let mut selected =
-            [self.db_number()].into_iter().chain(self.strong.selects.map(StrongDb::number));
-        before != all_are_strong && selected.any(|number| matches!(number, 1 | 2))
+        self.strong.context.all_are_strong = all_are_strong;
+        let current = (self.db == Db::STRONG).then_some(self.strong.context.db);
+        !all_are_strong
+            && current.into_iter().chain(self.strong.selects).any(Selected::can_be_closed)
     }
 
-    /// Returns the number of the selected database.
+    /// Returns the number of the selected database in ACL rules, where 1 and 2 also cover the levels.
     pub fn db_number(&self) -> u8 {
         if self.db == Db::STRONG { self.strong.context.db.number() } else { self.db.number() }
+    }
+
+    /// Returns the number with which SELECT chooses the selected database.
+    pub(crate) fn select_number(&self) -> u16 {
+        if self.db == Db::STRONG { self.db_number().into() } else { self.db.select_number() }
     }
 
     /// Switches to this strong database, as after a SELECT in a transaction.

@@ -271,7 +271,7 @@ proptest::proptest! {
     #[test]
     fn any_cut_gives_the_same_replies(
         parts in prop::collection::vec(prop::sample::select(vec![
-            "PING\n", "PING\r\n", "SET a 'b c'\n", "GET a\n", "DBSIZE\n", "SELECT 1\n", "SELECT 3\n",
+            "PING\n", "PING\r\n", "SET a 'b c'\n", "GET a\n", "DBSIZE\n", "SELECT 1001\n", "SELECT 3\n",
             "nonsense \"\n",
             "*1\r\n$4\r\nPING\r\n", "*2\r\n$3\r\nGET\r\n$1\r\na\r\n", "*0\r\n", "*1\r\n$x", "\n", "\r",
             "PROTO TEXT\n", "PROTO RESP\n", "ECHO \"\\x00\"\n", "QUIT\n", "HELP get\n", "*", "$1\r\n", "\x16",

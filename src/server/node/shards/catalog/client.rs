@@ -106,6 +106,7 @@ impl CatalogClient {
         shard_link: Option<&mut ShardLink>,
         (catalog, timing): (Option<&Arc<Catalog>>, &Timing),
         catalog_writer: &mut CatalogWriter<'_>,
+        reports_empty_levels: bool,
     ) -> Vec<(Caller, Answer<'static>)> {
         let (now, mut queries) = (catalog_writer.now.mono, Vec::new());
         let awaited = catalog.filter(|_| catalog_writer.accounts.catalog().is_none());
@@ -130,7 +131,13 @@ impl CatalogClient {
                 queries.extend(self.finished.take().map(Query::Synced));
             }
             queries.extend(self.maybe_compare(timing, catalog_writer));
-            queries.into_iter().for_each(|query| shard_link.ask(&Question::Catalog(query)));
+            for query in queries {
+                let ends_round = matches!(query, Query::Synced(_));
+                shard_link.ask(&Question::Catalog(query));
+                if ends_round && reports_empty_levels {
+                    shard_link.ask(&Question::EmptyLevels);
+                }
+            }
         }
         let is_finished =
             |_: &u64, pending: &mut PendingChange| pending.is_finished(catalog_writer);

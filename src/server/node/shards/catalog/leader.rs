@@ -25,7 +25,7 @@ use data::{
     acl::Edit,
     command::{op::Answer, script::Hash},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use strong::OriginId;
 
 /// Maximum number of changes that wait to be confirmed. A connection has at most one at a time.
@@ -38,7 +38,7 @@ const CHECK_INTERVAL: Millis = Millis(1000);
 #[derive(Clone, Debug, Default, Hash)]
 pub(in crate::shards) struct CatalogLeader {
     /// Queries received from connected nodes in this turn.
-    pub(in crate::shards) queries: Vec<(OriginId, Query)>,
+    queries: Vec<(OriginId, Query)>,
     changes: Vec<UnconfirmedChange>,
     /// The number of the last assignment whose catalog was found to contain all records, and when that result expires.
     checked: Option<(u64, Instant)>,
@@ -49,6 +49,19 @@ pub(in crate::shards) struct CatalogLeader {
     /// Scripts from EVAL start no sync round before this time.
     quiet_until: Instant,
     is_round_due: bool,
+    empty_levels: EmptyLevels,
+}
+
+/// What the leader has found out about keys at the levels, which keep the [numbers](numbering) 1 and 2 closed.
+#[derive(Clone, Debug, Default, Hash)]
+struct EmptyLevels {
+    /// The connected nodes that had no such keys when they finished their last sync round.
+    origins: BTreeSet<OriginId>,
+    /// The first sync round that starts after all members have reported that. Only this release reports it, so no
+    /// member takes writes under the old numbers during that round.
+    decisive_round: Option<u64>,
+    /// When the next sync round is started for these reports.
+    ask_at: Instant,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -170,6 +183,48 @@ impl CatalogLeader {
         }
     }
 
+    /// Queues a message from a connected node for [`CatalogLeader::serve`]. The end of a sync round outdates the
+    /// node's last report about the levels.
+    pub(in crate::shards) fn on_query(&mut self, origin: OriginId, query: Query) {
+        if matches!(query, Query::Synced(_)) {
+            self.empty_levels.origins.remove(&origin);
+        }
+        self.queries.push((origin, query));
+    }
+
+    /// Notes that a node had no keys at the levels at the end of the sync round that it has just reported.
+    pub(in crate::shards) fn on_empty_levels(&mut self, origin: OriginId) {
+        if self.is_leading {
+            self.empty_levels.origins.insert(origin);
+        }
+    }
+
+    /// Returns whether no member of any shard has keys at a level. Starts the sync rounds in which they report that.
+    pub(in crate::shards) fn poll_levels_empty(
+        &mut self,
+        now: Instant,
+        assignment: &TargetAssignment,
+        origins: &Origins,
+    ) -> bool {
+        let levels = &mut self.empty_levels;
+        let is_empty = |origin| {
+            levels.origins.contains(&origin)
+                && self.synced.get(&origin).copied() >= levels.decisive_round
+        };
+        let are_all_empty = missing_member(assignment, origins, is_empty).is_none();
+        if are_all_empty && levels.decisive_round.is_some() {
+            return true;
+        }
+        if are_all_empty {
+            levels.decisive_round = Some(self.round + 1);
+        }
+        if are_all_empty || levels.ask_at <= now {
+            levels.ask_at = now + numbering::ASK_INTERVAL;
+            self.is_round_due = true;
+        }
+        false
+    }
+
     pub(in crate::shards) fn poll_user_query(&mut self) -> Option<((OriginId, u64), Edit)> {
         let has_room = self.changes.len() < CHANGES_MAX;
         let is_edit = |(_, query): &mut (_, Query)| {
@@ -274,6 +329,7 @@ impl CatalogLeader {
             (self.round, self.is_round_due) = (self.round + 1, false);
             self.quiet_until = now + timing.heartbeat;
             self.synced.retain(|origin, _| origins.get(*origin).is_some());
+            self.empty_levels.origins.retain(|origin| origins.get(*origin).is_some());
             origins.send_to_all(&ShardAnswer::Catalog(Reply::Round(self.round)));
         }
         let is_down = |shard: &Shard| {

@@ -234,7 +234,7 @@ fn what_replies_are_expected_to_hold_counts_as_if_it_were_there() {
 fn the_connections_own_commands_keep_the_order() {
     let mut talk = Talk::new(LIMITS);
     talk.send(
-        b"GET later\nSELECT 2\nGET later\nPROTO RESP\nPING\nGET later\nnonsense\nPROTO TEXT\n",
+        b"GET later\nSELECT 1002\nGET later\nPROTO RESP\nPING\nGET later\nnonsense\nPROTO TEXT\n",
     );
     talk.send(b"*1\r\nGET 'a\nGET now\n");
     assert_eq!(talk.read_all(), "");
