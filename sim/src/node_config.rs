@@ -21,6 +21,8 @@ pub const FIRST_PORT: u16 = 9000;
 /// The cluster port of node 0, in the cases that have such ports.
 pub const FIRST_CLUSTER_PORT: u16 = 19000;
 const FIRST_SENTINEL_PORT: u16 = 26379;
+/// The shared port of every node.
+pub const SHARED_PORT: u16 = 6379;
 /// The name under which the Sentinel ports list the master.
 pub const MASTER_NAME: &str = "mymaster";
 

@@ -34,7 +34,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
         shrinker.drop_pubsub_clients();
         shrinker.consider(Case { archive: None, ..shrinker.best.clone() });
         shrinker.consider(Case { asks_for_dumps: false, ..shrinker.best.clone() });
-        shrinker.consider(Case { like_redis: None, ..shrinker.best.clone() });
+        shrinker.consider(Case { policies: None, ..shrinker.best.clone() });
         shrinker.consider(Case { has_dumps: false, ..shrinker.best.clone() });
         shrinker.consider(Case { redis_replicas: Vec::new(), ..shrinker.best.clone() });
         shrinker.drop_sessions();

@@ -26,13 +26,13 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
 /// The end of `quorate -h`.
 const OVERVIEW: &str = "\
 Examples:
-  quorate demo                            run three nodes on ports 9000-9002
-  quorate 9000 --like-redis               run a node with Redis' defaults
-  quorate 9001 --like-redis --join 9000   add a node to its cluster
-  quorate status --at db1:9000            ask a node; a port alone is localhost
+  quorate 9000 --peers 9001,9002   run three nodes, each in its own terminal
+  quorate 9001 --peers 9000,9002
+  quorate 9002 --peers 9000,9001
+  nc localhost 9000                type SET name john; any node answers GET name
+  quorate demo                     run the same three nodes in one terminal
 
-`quorate --help` describes the commands and the flags of a node.
-`quorate COMMAND -h` and `quorate COMMAND --help` describe one command.
+--help describes the commands and flags. Each command has its own -h and --help.
 ";
 
 /// Maximum length of a line in `-h`.

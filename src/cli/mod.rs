@@ -12,6 +12,7 @@
 //! | [`admin`] | `status`, `top`, `members`, `shards`, `failover` and the other subcommands for operators |
 //! | [`shell`], [`bench`](mod@bench), [`check`] | `cli`, the benchmark, and the linearizability check |
 //! | [`login`] | the flags and variables for the crate [`client`]: address, login, TLS and timeout |
+//! | [`deleted_names`] | the settings that no longer exist, and their upgrade steps |
 //! | [`config_file`] | reading the file of `--config`, and advice for a redis.conf |
 //! | [`container`] | the address of the server in a container of the image |
 //! | [`hidden`] | removing passwords from the process list |
@@ -28,6 +29,7 @@ mod compare;
 mod completions;
 mod config_file;
 mod container;
+mod deleted_names;
 mod durations;
 mod help;
 mod hidden;
@@ -63,9 +65,9 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("QUORATE_BUI
 const EXAMPLES: &str = "\
 Examples:
   quorate demo                                             run three nodes on ports 9000-9002
-  quorate 9000 --like-redis                                run a single node with Redis' defaults
-  quorate 9000 --like-redis --peers 9001,9002              run one node of three
-  quorate 9003 --like-redis --join localhost:9000          add a node to a running cluster
+  quorate 9000                                             run a single node
+  quorate 9000 --peers 9001,9002                           run one node of three
+  quorate 9003 --join localhost:9000                       add a node to a running cluster
   quorate 9000 --data /srv/quorate --fsync everysec        choose the directory; sync each second
   quorate --config /etc/quorate/quorate.toml               take the port and flags from a file
   nc localhost 9000                                        type SET name john, then GET name
@@ -196,9 +198,11 @@ fn run_command(arguments: &[OsString]) -> Result<(), Failure> {
     let Some(first) = arguments.get(1) else {
         return Err(Failure::Help(help::short(command_line(), &[])));
     };
+    deleted_names::refuse_subcommand(first)?;
     let is_node = !Command::has_subcommand(&first.to_string_lossy());
     if is_node {
         arguments::refuse_passwords(arguments)?;
+        deleted_names::refuse_flags(arguments)?;
     }
     let command = match parse(arguments) {
         Ok(cli) => cli.command,

@@ -20,15 +20,12 @@ use super::{
 /// A value other than the default for each setting, as the file has it. `@` is a folder, and `#N` a free port.
 const EXAMPLES: &str = r#"
 port = #0
-like-redis = true
 peers = ["localhost:#0"]
 join = ["localhost:#0"]
 data = "@/run/data"
 archive = "@/run/archive"
 archive-interval = "5s"
-restore-if-empty = true
 fsync = "everysec"
-strong-databases = "all"
 suspect-timeout = "2s"
 progress-timeout = 20000
 read-lease = "100ms"
@@ -36,6 +33,7 @@ follower-lease = "200ms"
 notify-keyspace-events = "Ex"
 listen = ["127.0.0.1:#1", "127.0.0.1:#2"]
 advertise = "localhost:#0"
+shared-port = #7
 password-file = "@/password"
 acl-file = "@/users.acl"
 trust-network = true
@@ -48,7 +46,6 @@ sentinel-port = #5
 sentinel-name = "shop"
 sentinel-advertise = "localhost:#1"
 sentinel-announce-port = #2
-sentinel-replicas = true
 cluster-port = #6
 cluster-advertise = "localhost:#2"
 unix-socket = "@/run/socket"
@@ -60,8 +57,7 @@ log-format = "json"
 log-file = "@/run/log"
 max-memory = "1gb"
 max-process-memory = "2gb"
-max-memory-policy = "allkeys-lru"
-max-memory-databases = [0, 1]
+eviction-policy = "allkeys-lru"
 keep-history = "2h"
 max-history-size = "5%"
 keep-archive = "3d"
@@ -85,7 +81,6 @@ latency-monitor-threshold = 65
 latency-tracking = "no"
 acllog-max-len = 66
 tracking-table-max-keys = 67
-extended-redis-compatibility = "yes"
 "#;
 /// The examples of the settings that exclude each other.
 const ALTERNATIVES: [&str; 2] = [
@@ -116,7 +111,7 @@ impl Setup {
     fn new(lines: &str) -> Self {
         let folder = tempfile::tempdir().expect("a place for tests");
         let mut text = lines.replace('@', &folder.path().display().to_string());
-        for (number, port) in free_ports(7).iter().enumerate() {
+        for (number, port) in free_ports(8).iter().enumerate() {
             text = text.replace(&format!("#{number}"), &port.to_string());
         }
         let root = authority("root", DAY, None);

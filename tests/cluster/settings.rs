@@ -53,7 +53,7 @@ fn start(file: &str, notify: &Path) -> Process {
 fn flags_override_variables_which_override_the_file_however_it_was_saved() {
     let folder = tempfile::tempdir().expect("a place for tests");
     let text = "port = 7\nmax-clients = 1\nmax-memory = '1 GiB'\ntrust-network = true\n\
-                peers = ['localhost:8', 'localhost:9']\ndata = 'über'\nstrong-databases = 'all'\n";
+                peers = ['localhost:8', 'localhost:9']\ndata = 'über'\neviction-policy = 'allkeys-lru'\n";
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let wide: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), windows.as_bytes(), &wide] {
@@ -76,7 +76,7 @@ fn flags_override_variables_which_override_the_file_however_it_was_saved() {
             ("port", "7", "q.toml, line 1"),
             ("peers", "localhost:8,localhost:9", "q.toml, line 5"),
             ("data", &folder.path().join("über").display().to_string(), "line 6"),
-            ("strong-databases", "all", "line 7"),
+            ("eviction-policy", "allkeys-lru", "line 7"),
             ("fsync", "always", "default"),
         ] {
             assert_eq!(all[name]["value"], value);
@@ -105,15 +105,17 @@ fn a_wrong_setting_is_refused_with_its_origin() {
         ("requirepass sesame", "line 2: this is not TOML"),
         ("port = 8", "line 2: this is not TOML: duplicate key"),
         ("fsync = 'no'", "line 2: fsync can't be \"no\": it must be one of always, everysec"),
-        ("strong-databases = 16", "it must be one of default, all, auto"),
-        ("databases = 16", "strong-databases"),
+        ("databases = 16", "there are always 16"),
         ("max-memory = '1.5gb'", "must be a memory value"),
         ("tls-only = 'yes'", "line 2: tls-only must be true or false"),
         ("[limits]", "all settings are at the top level"),
         ("cold-start = true", "use --cold-start"),
         ("secret-file = 'missing'", "missing"),
         ("log-file = 'missing/log'", "in an existing folder"),
-        ("max-memory-databases = []", "a list of databases"),
+        ("shared-port = 7", "--shared-port needs a port of its own"),
+        ("shared-port = 8\nhttp = 8", "--shared-port needs a port of its own"),
+        ("shared-port = 8\nsentinel-port = 8", "--shared-port needs a port of its own"),
+        ("shared-port = 8\ncluster-port = 8", "--shared-port needs a port of its own"),
         ("http = 7", "--http needs a port of its own"),
         ("sentinel-port = 7", "--sentinel-port needs a port of its own"),
         ("sentinel-port = 8\ncluster-port = 8", "--cluster-port needs a port of its own"),
@@ -216,8 +218,8 @@ fn config_rewrite_keeps_comments_and_lasts_and_systemd_is_notified() {
         "OK"
     );
     assert_eq!(client.ask("CONFIG REWRITE"), "OK");
-    let wanted = text.replace("'1gb'", "2000000")
-        + "max-memory-policy = \"allkeys-lfu\"\nlog = \"warning\"\n";
+    let wanted =
+        text.replace("'1gb'", "2000000") + "eviction-policy = \"allkeys-lfu\"\nlog = \"warning\"\n";
     assert_eq!(fs::read_to_string(&file).expect("it is there"), wanted);
     node.signal("TERM");
     assert!(heard.take(100).any(|word| word == "STOPPING=1") && node.wait().success());

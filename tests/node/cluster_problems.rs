@@ -1,7 +1,6 @@
 //! The list of all members' problems in STATUS and STATUSJSON.
 
 use base::{probe::Mutant, protocol::Protocol, time::Millis};
-use harness::cluster::{Cluster, Setup};
 use node::Measured;
 use serde_json::{Value, json};
 
@@ -147,18 +146,4 @@ fn the_members_with_the_highest_priority_are_the_preferred_leaders() {
     assert_eq!(preferred(&mut three), [true, true, false]);
     let id = three.nodes[2];
     assert_eq!(status(&mut three, 1)["members"][id]["zone"], "c");
-}
-
-#[test]
-fn members_that_differ_in_how_they_report_roles_are_a_problem_at_each() {
-    let mut cluster = Cluster::new(Setup::default());
-    cluster.drive(1).expect("it is up").0.present_followers_as_replicas();
-    let mut three = Three::of(cluster);
-    run(&mut three, 3000);
-    for node in 0..3 {
-        let status = three.ask(node, "STATUSJSON");
-        let text =
-            "sentinel-replicas is on at localhost:9001 but not at localhost:9000, localhost:9002";
-        assert!(status.contains("settings_differ") && status.contains(text), "{status}");
-    }
 }

@@ -12,6 +12,7 @@ use super::three::{Three, holds_but_not_with};
 const FIRST_SENTINEL_PORT: usize = 26379;
 /// The library ends a handshake by having 16 random bytes echoed.
 const ECHO: &str = "ECHO 0123456789abcdef";
+const SHARED_PORT: usize = 6379;
 const LOGIN: &str = "AUTH app secret";
 const NEW_USER: &str = "ACL SETUSER app on >secret ~* &* +@all -@dangerous";
 /// The suspect timeout and an election.
@@ -22,6 +23,8 @@ const FAILOVER_MS: u64 = 1000;
 struct Library {
     version: &'static str,
     info: Info,
+    /// Whether its addresses lead to the shared ports.
+    is_at_shared_port: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,8 +36,8 @@ enum Info {
     Disabled,
 }
 
-const V3: Library = Library { version: "3.1.31", info: Info::Allowed };
-const V2: Library = Library { version: "2.13.17", info: Info::Allowed };
+const V3: Library = Library { version: "3.1.31", info: Info::Allowed, is_at_shared_port: false };
+const V2: Library = Library { version: "2.13.17", info: Info::Allowed, is_at_shared_port: false };
 /// Those that learn the role. Without INFO, version 3 takes it from HELLO.
 const CHOOSERS: [Library; 4] =
     [V3, V2, Library { info: Info::Forbidden, ..V3 }, Library { info: Info::Disabled, ..V3 }];
@@ -91,7 +94,8 @@ struct Endpoint {
 
 impl Endpoint {
     fn connect(three: &mut Three, library: Library, node: usize) -> Self {
-        let client = three.cluster.connect(three.nodes[node]);
+        let port = if library.is_at_shared_port { SHARED_PORT } else { 9000 + three.nodes[node] };
+        let client = three.cluster.connect_to_port(three.nodes[node], port);
         send(three, client, &library.handshake());
         Self { library, node, client, replies: String::new() }
     }
@@ -119,13 +123,11 @@ fn run(three: &mut Three, endpoints: &mut [Endpoint], ms: u64) -> Vec<bool> {
     endpoints.iter().map(Endpoint::takes_writes).collect()
 }
 
-fn start(has_true_roles: bool, has_sentinels: bool) -> Three {
+fn start(has_sentinels: bool) -> Three {
     let mut cluster = Cluster::new(Setup::default());
     for at in 0..3 {
         let node = cluster.drive(at).expect("it is up").0;
-        if has_true_roles {
-            node.present_followers_as_replicas();
-        }
+        node.set_shared_port(SHARED_PORT as u16);
         if has_sentinels {
             node.set_sentinel(SentinelOptions::new((FIRST_SENTINEL_PORT + at) as u16, "mymaster"));
         }
@@ -141,7 +143,7 @@ fn connect_to_all(three: &mut Three, library: Library) -> [Endpoint; 3] {
 
 #[test]
 fn the_handshake_shows_a_standalone_server() {
-    let mut three = start(true, true);
+    let mut three = start(true);
     for (library, node) in [(V3, 0), (V3, 1), (V2, 0), (V2, 1)] {
         let client = three.cluster.connect(three.nodes[node]);
         for request in library.handshake() {
@@ -169,7 +171,7 @@ fn the_handshake_shows_a_standalone_server() {
 
 #[test]
 fn a_sentinel_shows_that_it_is_one_and_announces_the_next_master() {
-    let mut three = start(true, true);
+    let mut three = start(true);
     let (first, port) = (9000 + three.nodes[0], FIRST_SENTINEL_PORT + three.nodes[1]);
     let client = three.cluster.connect_to_port(three.nodes[1], port);
     // Version 3 subscribes on the connection on which it asks.
@@ -199,7 +201,7 @@ fn a_sentinel_shows_that_it_is_one_and_announces_the_next_master() {
 
 /// Whether the library writes to the new leader, and not to the other follower, soon after the leader has failed.
 fn finds_the_new_leader(library: Library, has_sentinels: bool, fault: fn(&mut Three)) -> bool {
-    let mut three = start(true, has_sentinels);
+    let mut three = start(has_sentinels);
     let mut endpoints = connect_to_all(&mut three, library);
     assert_eq!(run(&mut three, &mut endpoints, 50), [true, false, false], "{library:?}");
     fault(&mut three);
@@ -241,7 +243,7 @@ fn a_slow_library_has_subscribed_at_a_follower_before_the_new_leader_closes() {
     };
     let faults: [&dyn Fn(&mut Three); 2] = [&|_| (), &restart];
     for before_the_end in faults {
-        let mut three = start(true, true);
+        let mut three = start(true);
         let mut followers = [1, 2].map(|node| Endpoint::connect(&mut three, V3, node));
         run(&mut three, &mut followers, 50);
         let clients = followers.map(|endpoint| endpoint.client);
@@ -259,7 +261,7 @@ fn a_slow_library_has_subscribed_at_a_follower_before_the_new_leader_closes() {
 
 #[test]
 fn the_time_to_suspect_a_silent_leader_shortens_the_wait_to_close() {
-    let mut three = start(true, true);
+    let mut three = start(true);
     let mut followers = [1, 2].map(|node| Endpoint::connect(&mut three, V3, node));
     run(&mut three, &mut followers, 50);
     let clients = followers.map(|endpoint| endpoint.client);
@@ -272,7 +274,7 @@ fn the_time_to_suspect_a_silent_leader_shortens_the_wait_to_close() {
 #[test]
 fn in_a_transfer_the_library_always_has_a_master_and_ends_with_one() {
     for (library, has_sentinels) in CHOOSERS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
-        let mut three = start(true, has_sentinels);
+        let mut three = start(has_sentinels);
         let mut endpoints = connect_to_all(&mut three, library);
         run(&mut three, &mut endpoints, 50);
         let operator = three.cluster.connect(three.nodes[2]);
@@ -289,7 +291,8 @@ fn in_a_transfer_the_library_always_has_a_master_and_ends_with_one() {
 #[test]
 fn a_library_that_starts_while_the_nodes_lack_a_majority_writes_soon_after() {
     for (library, has_true_roles) in CHOOSERS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
-        let mut three = start(has_true_roles, false);
+        let library = Library { is_at_shared_port: !has_true_roles, ..library };
+        let mut three = start(false);
         (0..3).for_each(|node| three.isolate(node));
         three.cluster.advance(Millis(3000));
         let mut endpoints = connect_to_all(&mut three, library);
@@ -305,7 +308,7 @@ fn a_library_that_starts_while_the_nodes_lack_a_majority_writes_soon_after() {
 #[test]
 fn version_2_without_info_takes_every_node_for_a_master_and_each_one_serves_it() {
     for info in [Info::Forbidden, Info::Disabled] {
-        let mut three = start(true, true);
+        let mut three = start(true);
         let mut endpoints = connect_to_all(&mut three, Library { info, ..V2 });
         assert_eq!(run(&mut three, &mut endpoints, 50), [true; 3]);
         let lengths = endpoints.map(|endpoint| say(&mut three, endpoint.client, "RPUSH k 0"));
@@ -315,7 +318,7 @@ fn version_2_without_info_takes_every_node_for_a_master_and_each_one_serves_it()
 
 #[test]
 fn all_nodes_have_the_same_tie_breaker_and_carry_the_configuration_channel() {
-    let mut three = start(true, true);
+    let mut three = start(true);
     let listeners = three.nodes.map(|node| three.cluster.connect(node));
     for listener in listeners {
         let reply = say(&mut three, listener, "SUBSCRIBE __Booksleeve_MasterChanged");

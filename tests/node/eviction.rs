@@ -1,9 +1,11 @@
 //! Eviction, on a cluster in memory: which keys go, which never do, and that replicas agree.
 
-use base::{limits::Limits, record::Db, rng::Rng, time::Millis};
+use base::{limits::Limits, probe::Mutant, protocol::Protocol, record::Db, rng::Rng, time::Millis};
 use harness::cluster::{Cluster, Setup};
 
-use crate::three::Three;
+use node::Measured;
+
+use crate::three::{Three, holds_but_not_with};
 
 /// Room for about a thousand keys.
 const LIMIT: u64 = 160_000;
@@ -30,9 +32,7 @@ impl Cache {
     fn connect(&mut self, node: usize) {
         let (policy, db) = (self.policy, self.db.number());
         self.clients[node] = self.cluster.connect(node);
-        let set = format!(
-            "CONFIG SET maxmemory {LIMIT} maxmemory-policy {policy} maxmemory-databases {db}"
-        );
+        let set = format!("CONFIG SET maxmemory {LIMIT} maxmemory-policy {policy}");
         let mut replies = self.ask(node, &format!("{set}\nSELECT {db}")).into_bytes();
         if replies.is_empty() {
             // A node that has just started lets clients wait until it has heard of the users.
@@ -188,25 +188,168 @@ fn a_cache_stays_full_and_its_tombstones_few_while_a_node_is_down() {
     }
 }
 
-#[test]
-fn a_limit_that_the_policy_cannot_reach_refuses_writes_and_says_why() {
+/// Starts three nodes with these policies, the leader's first. They have a key with an expiry and one without.
+fn with_policies(policies: [&str; 3]) -> Three {
     let mut three = Three::new();
-    assert_eq!(three.ask(1, "CONFIG SET maxmemory-policy allkeys-lru\r\nSET lock mine"), "+OK +OK");
-    assert_eq!(three.ask(1, "CONFIG SET maxmemory 1"), "+OK");
-    assert!(three.ask(1, "SET other 1").contains("evicted only from the databases in"));
-    assert!(three.ask(1, "FLUSHALL\r\nSET first 1").starts_with("+OK -OOM"));
+    for (node, policy) in policies.into_iter().enumerate() {
+        set(&mut three, node, &format!("maxmemory-policy {policy}"));
+    }
+    assert_eq!(three.ask(0, "SET page 1 EX 1000\r\nSET lock 1"), "+OK +OK");
+    three
+}
+
+fn set(three: &mut Three, node: usize, parameters: &str) {
+    assert_eq!(three.ask(node, &format!("CONFIG SET {parameters}")), "+OK");
+}
+
+/// Restarts a node, which then gets the policy `allkeys-lru`.
+fn restart_as_cache(three: &mut Three, node: usize) {
+    three.restart(node);
+    three.cluster.advance(Millis(5000));
+    set(three, node, "maxmemory-policy allkeys-lru");
+}
+
+/// Gives these nodes a limit that no key fits, and returns whether each of the two keys is left.
+fn left_under_limit(three: &mut Three, nodes: &[usize]) -> String {
+    nodes.iter().for_each(|node| set(three, *node, "maxmemory 1"));
+    three.cluster.advance(Millis(1000));
+    three.ask(nodes[0], "EXISTS page\r\nEXISTS lock")
 }
 
 #[test]
-fn the_leader_evicts_for_a_follower_with_a_lower_limit_as_long_as_both_allow_it() {
+fn the_most_cautious_policy_applies_whoever_has_it_and_whoever_has_the_limit() {
+    for (cautious, left) in
+        [("noeviction", ":1 :1"), ("volatile-ttl", ":0 :1"), ("allkeys-random", ":0 :0")]
+    {
+        for (member, limited) in (0..3).flat_map(|member| [(member, 0), (member, 1)]) {
+            let mut policies = ["allkeys-lru"; 3];
+            policies[member] = cautious;
+            let found = left_under_limit(&mut with_policies(policies), &[limited]);
+            assert_eq!(found, left, "{policies:?} with a limit at {limited}");
+        }
+    }
+    holds_but_not_with(Mutant::IgnoresCautiousPolicy, || {
+        let mut three = with_policies(["allkeys-lru", "allkeys-lru", "noeviction"]);
+        left_under_limit(&mut three, &[0]) == ":1 :1"
+    });
+}
+
+#[test]
+fn a_cautious_member_spares_the_keys_of_every_level() {
+    for db in Db::ALL {
+        let mut cache = Cache::new("allkeys-lru", db);
+        assert_eq!(cache.ask(2, "CONFIG SET maxmemory-policy noeviction"), "OK\n");
+        let replies = (0..20).map(|round| cache.hundred(0, &format!("SET k{round}.{{}} VALUE")));
+        let replies = String::from_iter(replies);
+        assert!(replies.contains("a more cautious eviction policy"), "{db:?}");
+        assert_eq!(cache.left("k"), replies.lines().filter(|it| *it == "OK").count(), "{db:?}");
+    }
+}
+
+#[test]
+fn writes_get_oom_and_the_status_names_the_member_until_that_allows_eviction() {
+    for (policy, reason) in [
+        ("noeviction", "does not allow eviction"),
+        ("volatile-lru", "evicts only keys with an expiry"),
+    ] {
+        let mut three = with_policies(["allkeys-lru", "allkeys-lru", policy]);
+        left_under_limit(&mut three, &[0]);
+        assert!(three.ask(0, "SET other 1").contains("Another member has a more cautious"));
+        let (status, port) = (three.ask(0, "STATUS"), 9000 + three.nodes[2]);
+        let text = format!("has the policy allkeys-lru, but localhost:{port} {reason};");
+        assert!(status.contains("memory_full") && status.contains(&text), "{status}");
+        set(&mut three, 2, "maxmemory-policy allkeys-lfu");
+        three.cluster.advance(Millis(1000));
+        assert_eq!(three.ask(0, "DBSIZE"), ":0");
+    }
+}
+
+#[test]
+fn the_last_report_of_a_member_that_is_down_counts_for_a_new_leader_and_after_restarts() {
+    for (policy, left) in
+        [("noeviction", ":1 :1"), ("volatile-lru", ":0 :1"), ("allkeys-lru", ":0 :0")]
+    {
+        for restarted in [&[][..], &[1], &[1, 2]] {
+            let mut three = with_policies([policy, "allkeys-lru", "allkeys-lru"]);
+            three.cluster.crash(three.nodes[0]);
+            three.cluster.advance(Millis(3000));
+            restarted.iter().for_each(|node| restart_as_cache(&mut three, *node));
+            assert_eq!(left_under_limit(&mut three, &[1, 2]), left, "{policy} {restarted:?}");
+        }
+    }
+}
+
+#[test]
+fn a_member_that_restarts_without_its_policy_stops_eviction() {
+    let mut three = with_policies(["allkeys-lru"; 3]);
+    three.restart(2);
+    three.cluster.advance(Millis(3000));
+    assert_eq!(left_under_limit(&mut three, &[0, 1]), ":1 :1");
+}
+
+#[test]
+fn a_voter_whose_policy_nobody_knows_stops_eviction_until_it_is_back() {
+    holds_but_not_with(Mutant::IgnoresUnknownPolicy, || {
+        let mut three = with_policies(["allkeys-lru"; 3]);
+        three.nodes.into_iter().for_each(|node| three.cluster.crash(node));
+        (0..2).for_each(|node| three.cluster.restart(three.nodes[node]));
+        three.cluster.advance(Millis(5000));
+        (0..2).for_each(|node| set(&mut three, node, "maxmemory-policy allkeys-lru"));
+        if left_under_limit(&mut three, &[0, 1]) != ":1 :1" {
+            return false;
+        }
+        let text = format!("localhost:{} has not reported its policy", 9000 + three.nodes[2]);
+        assert!(three.ask(0, "STATUS").contains(&text));
+        three.cluster.restart(three.nodes[2]);
+        three.cluster.advance(Millis(3000));
+        set(&mut three, 2, "maxmemory-policy allkeys-lru");
+        left_under_limit(&mut three, &[0]) == ":0 :0"
+    });
+}
+
+/// Starts three nodes with these policies, of which the one at `old` speaks the protocol of release 0.4.0.
+fn with_old_member(old: usize, policies: [&str; 3]) -> Three {
     let mut three = Three::new();
-    let limit =
-        "SET k v\r\nCONFIG SET maxmemory-databases 0 maxmemory-policy allkeys-lru maxmemory 1";
-    assert_eq!(three.ask(1, limit), "+OK +OK");
-    three.cluster.advance(Millis(500));
-    assert_eq!(three.ask(0, "EXISTS k\r\nCONFIG SET maxmemory-databases 0"), ":1 +OK");
-    three.cluster.advance(Millis(150));
-    assert_eq!(three.ask(0, "EXISTS k"), ":0");
+    let (leader, old) = (three.nodes[0], three.nodes[old]);
+    three.cluster.crash(old);
+    three.cluster.set_protocol(old, Protocol(22));
+    three.cluster.restart(old);
+    three.cluster.advance(Millis(3000));
+    if three.cluster.leader() != Some(leader) {
+        three.ask(1, &format!("FAILOVER TO 127.0.0.1 {}", 9000 + leader));
+        three.cluster.advance(Millis(1000));
+    }
+    assert_eq!(three.cluster.leader(), Some(leader));
+    for (node, policy) in policies.into_iter().enumerate() {
+        set(&mut three, node, &format!("maxmemory-policy {policy}"));
+    }
+    let (node, now) = three.cluster.drive(old).expect("it is up");
+    node.handle_measured(now, Measured::default());
+    three.cluster.wake(old);
+    assert_eq!(three.ask(0, "SET page 1 EX 1000\r\nSET lock 1"), "+OK +OK");
+    three
+}
+
+#[test]
+fn a_member_of_the_last_release_counts_by_its_own_report() {
+    for (policy, left) in [("noeviction", ":1 :1"), ("allkeys-lru", ":0 :0")] {
+        let mut three = with_old_member(2, ["allkeys-lru", "allkeys-lru", policy]);
+        assert_eq!(left_under_limit(&mut three, &[0]), left);
+    }
+}
+
+/// Such a leader would evict by the follower's policy, and its report does not tell that its own is volatile.
+#[test]
+fn a_leader_of_the_last_release_gets_no_limit_from_an_upgraded_follower() {
+    let mut three = with_old_member(0, ["volatile-lru", "allkeys-lru", "allkeys-lru"]);
+    assert_eq!(left_under_limit(&mut three, &[1]), ":1 :1");
+}
+
+#[test]
+fn the_leader_evicts_for_a_follower_as_long_as_that_has_a_lower_limit() {
+    let mut three = with_policies(["allkeys-lru"; 3]);
+    assert_eq!(left_under_limit(&mut three, &[1]), ":0 :0");
+    assert!(three.ask(1, "SET first 1").starts_with("-OOM"), "no key fits");
     assert_eq!(three.ask(1, "CONFIG SET maxmemory 0\r\nSET k v"), "+OK +OK");
     three.cluster.advance(Millis(500));
     assert_eq!(three.ask(0, "EXISTS k"), ":1");

@@ -15,7 +15,7 @@ use crate::{
 fn full_cache(nodes: usize) -> Stage {
     let mut stage = with_limits(&vec![LIMIT; nodes]);
     for node in 0..nodes {
-        let request = "CONFIG SET maxmemory-policy allkeys-lru maxmemory-databases 0";
+        let request = "CONFIG SET maxmemory-policy allkeys-lru";
         assert_eq!(stage.ask(node, request), "+OK");
     }
     assert_eq!(fill(&mut stage, 0, 150), 150);
@@ -101,7 +101,7 @@ impl Storage for Prompt {
 #[test]
 fn a_single_server_evicts_in_slices() {
     let stage = &mut Stage::new(1, 1);
-    let request = "CONFIG SET maxmemory-policy allkeys-lru maxmemory-databases 0";
+    let request = "CONFIG SET maxmemory-policy allkeys-lru";
     assert_eq!(stage.ask(0, request), "+OK");
     send(stage, 0, &Vec::from_iter((0..30_000).flat_map(|key| set(key, 100))));
     stage.run(500);

@@ -81,7 +81,7 @@ fn slots_that_were_released_to_it_arrive_without_a_pause() {
 #[test]
 fn it_evicts_by_what_the_clients_of_other_shards_use() {
     let mut stage = Stage::balanced(2, 1);
-    let cache = "CONFIG SET maxmemory 40000 maxmemory-policy allkeys-lru maxmemory-databases 0";
+    let cache = "CONFIG SET maxmemory 40000 maxmemory-policy allkeys-lru";
     assert_eq!(stage.ask(1, cache), "+OK");
     let (hot, value) =
         (String::from_iter((0..20).map(|at| format!(" K2hot{at}"))), "v".repeat(100));

@@ -240,10 +240,7 @@ fn a_cache_evicts_keys_for_a_new_index() {
     let mut stage = Stage::with(1, 3, Limits { output_pause: 16 << 10, ..Limits::DEFAULT });
     stage.ask(0, &Vec::from_iter((0..100).map(|number| tagged(number, 100))).join(";"));
     for node in 0..3 {
-        assert_eq!(
-            stage.ask(node, "CONFIG SET maxmemory-policy allkeys-random maxmemory-databases 0"),
-            "+OK"
-        );
+        assert_eq!(stage.ask(node, "CONFIG SET maxmemory-policy allkeys-random"), "+OK");
     }
     set_limit(&mut stage, 300_000);
     peak_after(&mut stage, "FT.CREATE i SCHEMA t TAG");

@@ -39,7 +39,6 @@ impl Stage {
         for node in 0..3 {
             let options = SentinelOptions::new((FIRST_SENTINEL_PORT + node) as u16, "mymaster");
             let (running, _) = cluster.drive(node).expect("it is up");
-            running.present_followers_as_replicas();
             running.set_sentinel(options);
         }
         Self(Three::of(cluster))

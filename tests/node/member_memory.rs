@@ -45,7 +45,7 @@ impl Members {
     }
 
     fn set_policy(&mut self, node: usize) {
-        let request = format!("CONFIG SET maxmemory-policy {} maxmemory-databases 0", self.policy);
+        let request = format!("CONFIG SET maxmemory-policy {}", self.policy);
         assert_eq!(self.stage.ask(node, &request), "+OK");
     }
 

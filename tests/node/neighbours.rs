@@ -7,7 +7,7 @@ use crate::stage::Stage;
 
 const LIMIT: u64 = 4_000_000;
 const VALUE_SIZE: u64 = 20_000;
-const CACHE: &str = "CONFIG SET maxmemory-policy allkeys-lru maxmemory-databases 0,1,2";
+const CACHE: &str = "CONFIG SET maxmemory-policy allkeys-lru";
 
 fn caches() -> Stage {
     let mut stage = Stage::new(1, 3);

@@ -88,7 +88,7 @@ fn data_fill_most_of_the_process_and_can_then_be_read_and_deleted() {
 fn a_cache_without_max_memory_evicts_at_the_limit_of_its_process() {
     let stage = &mut with_limits(&[LIMIT; 3]);
     for node in 0..3 {
-        let request = "CONFIG SET maxmemory-policy allkeys-lru maxmemory-databases 0";
+        let request = "CONFIG SET maxmemory-policy allkeys-lru";
         assert_eq!(stage.ask(node, request), "+OK");
     }
     assert_eq!(fill(stage, 1, 300), 300);

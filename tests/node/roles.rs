@@ -7,6 +7,7 @@ use node::SentinelOptions;
 use super::three::{Three, holds_but_not_with, words};
 
 const FIRST_SENTINEL_PORT: usize = 26379;
+const SHARED_PORT: u16 = 6379;
 const ADDRESS: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
 
 /// How long a former leader keeps its clients.
@@ -21,7 +22,7 @@ fn start_with(has_sentinels: bool) -> Three {
     for node in 0..3 {
         let options = SentinelOptions::new((FIRST_SENTINEL_PORT + node) as u16, "mymaster");
         let node = cluster.drive(node).expect("it is up").0;
-        node.present_followers_as_replicas();
+        node.set_shared_port(SHARED_PORT);
         if has_sentinels {
             node.set_sentinel(options);
         }
@@ -243,19 +244,28 @@ fn a_slow_reader_gets_its_replies_first() {
     assert!(three.cluster.is_closed(reader));
 }
 
+/// Connects to the shared port of a node, which must say that it is a master.
+fn shared_client(three: &mut Three, node: usize) -> usize {
+    let client = three.cluster.connect_to_port(three.nodes[node], SHARED_PORT.into());
+    assert_eq!(role(three, client), "master");
+    client
+}
+
 #[test]
-fn if_all_are_masters_a_transfer_closes_nothing() {
-    let mut three = Three::new();
-    let clients = [0, 1, 2].map(|node| client(&mut three, node, "ROLE"));
+fn a_transfer_closes_nothing_at_the_shared_ports() {
+    let mut three = start();
+    let clients = [0, 1, 2].map(|node| shared_client(&mut three, node));
+    let at_main_ports = [0, 1, 2].map(|node| client(&mut three, node, "ROLE"));
     transfer(&mut three);
-    three.cluster.advance(Millis(3000));
+    three.cluster.advance(Millis(DELAY_MS + 100));
+    assert_eq!(at_main_ports.map(|it| three.cluster.is_closed(it)), [true, true, false]);
     assert_eq!(clients.map(|it| three.cluster.is_closed(it)), [false; 3]);
 }
 
 #[test]
-fn if_all_are_masters_a_node_that_serves_again_closes_those_that_take_it_for_a_replica() {
-    let mut three = Three::new();
-    let [earlier, believer, monitor] = [(); 3].map(|()| client(&mut three, 1, "ROLE"));
+fn a_node_that_serves_again_closes_those_that_take_it_for_a_replica_at_its_shared_port() {
+    let mut three = start_with(false);
+    let [earlier, believer, monitor] = [(); 3].map(|()| shared_client(&mut three, 1));
     three.isolate(1);
     three.cluster.advance(Millis(1000));
     assert_eq!([believer, monitor].map(|it| role(&mut three, it)), ["slave"; 2]);

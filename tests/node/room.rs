@@ -171,10 +171,7 @@ fn a_pipeline_stops_at_the_limit_and_goes_on_after_a_deletion() {
 #[test]
 fn a_pipeline_into_an_empty_cache_evicts() {
     let stage = &mut with_memory(Stage::new(1, 1), 10_000);
-    assert_eq!(
-        stage.ask(0, "CONFIG SET maxmemory-policy allkeys-lru maxmemory-databases 0"),
-        "+OK"
-    );
+    assert_eq!(stage.ask(0, "CONFIG SET maxmemory-policy allkeys-lru"), "+OK");
     assert_eq!(stage.ask(0, &numbered(50, "SETRANGE k# 3999 x")), [":4000"; 50].join(" "));
     assert_eq!(stage.ask(0, "SETRANGE large 50000 x"), "-OOM");
 }

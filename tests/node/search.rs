@@ -127,10 +127,7 @@ fn an_index_counts_toward_the_memory_limit() {
     assert_eq!(stage.ask(0, &format!("CONFIG SET maxmemory {limit}")), "+OK");
     assert_eq!(stage.ask(0, &format!("{CREATE};{COUNT}")), "+OK :3000");
     assert_eq!(stage.ask(0, "SET a b"), "-OOM");
-    assert_eq!(
-        stage.ask(0, "CONFIG SET maxmemory-policy allkeys-random maxmemory-databases 0"),
-        "+OK"
-    );
+    assert_eq!(stage.ask(0, "CONFIG SET maxmemory-policy allkeys-random"), "+OK");
     stage.run(100);
     assert!((limit * 9 / 10..=limit).contains(&memory(&stage, 0)), "{}", memory(&stage, 0));
 }

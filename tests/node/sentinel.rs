@@ -9,6 +9,7 @@ use super::three::Three;
 const ADDRESS: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
 const UNKNOWN: &str =
     "-IDONTKNOW this node reaches no leader, and can't name one that serves; ask another sentinel";
+const SHARED_PORT: usize = 6379;
 const FIRST_PORT: usize = 26379;
 
 fn turn_on(cluster: &mut Cluster, node: usize, advertise: Option<&str>) {
@@ -34,12 +35,12 @@ fn start_with(options: impl Fn(usize) -> SentinelOptions) -> Three {
     Three::of(cluster)
 }
 
-/// Starts three nodes that report their true roles. Only `sentinels` have a sentinel port.
-fn start_with_true_roles(sentinels: &[usize]) -> Three {
+/// Starts three nodes with shared ports. Only `sentinels` have a sentinel port.
+fn start_with_sentinels(sentinels: &[usize]) -> Three {
     let mut cluster = Cluster::new(Setup::default());
     for at in 0..3 {
         let node = cluster.drive(at).expect("it is up").0;
-        node.present_followers_as_replicas();
+        node.set_shared_port(SHARED_PORT as u16);
         if sentinels.contains(&at) {
             node.set_sentinel(options(at));
         }
@@ -186,15 +187,18 @@ fn without_the_port_no_client_is_closed() {
 }
 
 #[test]
-fn a_client_may_stay_at_a_former_leader() {
-    let mut three = start();
-    let client = three.client(0, "SET a 1", "+OK");
+fn a_client_may_stay_at_the_shared_port_of_a_former_leader() {
+    let mut three = start_with_sentinels(&[0, 1, 2]);
+    let at_main_port = three.client(0, "SET a 1", "+OK");
+    let client = three.cluster.connect_to_port(three.nodes[0], SHARED_PORT);
+    assert!(three.say(client, "INCR a\r\nROLE").starts_with(":2 master"));
     three.isolate(0);
     three.cluster.advance(Millis(1000));
     three.cluster.heal();
     three.cluster.advance(Millis(10_000));
     assert_ne!(three.cluster.leader(), Some(three.nodes[0]));
-    assert!(three.say(client, "INCR a\r\nROLE").starts_with(":2 master"));
+    assert!(three.cluster.is_closed(at_main_port));
+    assert!(three.say(client, "INCR a\r\nROLE").starts_with(":3 master"));
 }
 
 #[test]
@@ -239,28 +243,31 @@ fn sentinels_are_listed_with_their_published_ports() {
 
 /// What ROLE, INFO and HELLO say on the main port.
 fn roles(three: &mut Three, node: usize) -> String {
+    roles_at(three, node, 9000 + three.nodes[node])
+}
+
+fn roles_at(three: &mut Three, node: usize, port: usize) -> String {
     let after = |text: String, name: &str| {
         text.split_once(name)
             .and_then(|(_, rest)| rest.split(' ').next())
             .unwrap_or_default()
             .to_owned()
     };
-    let (info, hello) = (three.ask(node, "INFO replication"), three.ask(node, "HELLO"));
-    format!(
-        "{} {} {}",
-        after(three.ask(node, "ROLE"), ""),
-        after(info, "role:"),
-        after(hello, "role ")
-    )
+    let [role, info, hello] = ["ROLE", "INFO replication", "HELLO"].map(|request| {
+        let client = three.cluster.connect_to_port(three.nodes[node], port);
+        three.say(client, request)
+    });
+    format!("{} {} {}", after(role, ""), after(info, "role:"), after(hello, "role "))
 }
 
 const MASTER: &str = "master master master";
 const REPLICA: &str = "slave slave replica";
 
 #[test]
-fn a_node_is_no_master_while_it_is_cut_off() {
+fn a_node_is_a_master_on_its_shared_port_unless_it_is_cut_off() {
+    let roles = |three: &mut Three, node| roles_at(three, node, SHARED_PORT);
     for node in 0..2 {
-        let mut three = Three::new();
+        let mut three = start_with_sentinels(&[]);
         assert_eq!(roles(&mut three, node), MASTER);
         three.isolate(node);
         for _ in 0..50 {
@@ -269,6 +276,8 @@ fn a_node_is_no_master_while_it_is_cut_off() {
         assert_eq!(roles(&mut three, node), REPLICA);
         assert!(three.ask(node, "INFO replication").contains("master_link_status:down"));
         three.restart(node);
+        let restarted = three.cluster.drive(three.nodes[node]).expect("it is up").0;
+        restarted.set_shared_port(SHARED_PORT as u16);
         three.cluster.advance(Millis(3000));
         assert_eq!(roles(&mut three, node), REPLICA);
         three.cluster.heal();
@@ -279,7 +288,7 @@ fn a_node_is_no_master_while_it_is_cut_off() {
 
 #[test]
 fn the_listed_replicas_say_that_they_are_and_serve() {
-    let mut three = start_with_true_roles(&[0, 1, 2]);
+    let mut three = start_with_sentinels(&[0, 1, 2]);
     let listed = ask(&mut three, 1, "SENTINEL REPLICAS mymaster");
     for node in 0..3 {
         let is_listed =
@@ -294,10 +303,11 @@ fn the_listed_replicas_say_that_they_are_and_serve() {
 
 #[test]
 fn roles_are_true_without_a_sentinel_port_and_another_node_lists_such_replicas() {
-    let mut three = start_with_true_roles(&[]);
+    let mut three = start_with_sentinels(&[]);
     assert_eq!([0, 1, 2].map(|node| roles(&mut three, node)), [MASTER, REPLICA, REPLICA]);
+    assert_eq!([0, 1, 2].map(|node| roles_at(&mut three, node, SHARED_PORT)), [MASTER; 3]);
 
-    let mut three = start_with_true_roles(&[1]);
+    let mut three = start_with_sentinels(&[1]);
     let asked = three.nodes.iter().position(|node| *node == 1).expect("a member");
     let listed = ask(&mut three, asked, "SENTINEL REPLICAS mymaster");
     let is_listed = three.nodes.map(|node| listed.contains(&format!(" port {} ", 9000 + node)));

@@ -258,7 +258,6 @@ fn a_member_that_starts_without_max_spill_evicts_nothing_before_it_has_met_anoth
     assert_eq!(members.stage.ask_in(2, forgetful, "SET key value"), "+OK");
     [leader, other].into_iter().for_each(|node| members.stage.kill(node));
     restart_with(&mut members, Limit::MaxMemory, forgetful, 0);
-    assert_eq!(members.stage.ask(forgetful, "CONFIG SET maxmemory-databases 0,2"), "+OK");
     members.run(1000);
     assert_eq!(keys_held(&members, forgetful), 304);
     nodes.into_iter().for_each(|node| restart_with(&mut members, Limit::MaxMemory, node, SPILL));

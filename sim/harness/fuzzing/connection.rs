@@ -122,7 +122,7 @@ impl Store {
             true
         };
         input.feed(
-            &mut Loading { connection, refusal: "ERR this needs a node", answer },
+            &mut Loading { connection, is_alone: true, refusal: "ERR this needs a node", answer },
             &LIMITS,
             workspace,
         );

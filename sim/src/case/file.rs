@@ -21,7 +21,7 @@ const ORDER: [&str; 19] = [
     "redis_replicas",
     "has_dumps",
     "asks_for_dumps",
-    "like_redis",
+    "policies",
     "archive",
     "sessions",
     "roles",

@@ -78,9 +78,9 @@ pub struct Case {
     /// Whether the Redis replicas sometimes ask for a one-time dump, as `redis-cli --rdb` does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub asks_for_dumps: bool,
-    /// The seed for the settings that `--like-redis` changes, if members may differ in them. Event simulator only.
+    /// The seed for the members' eviction policies, if the run ends with some. Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub like_redis: Option<u64>,
+    pub policies: Option<u64>,
     /// The seed for the settings and failures of an archive in S3, if there is one. Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<u64>,
@@ -218,7 +218,7 @@ impl Case {
         self.redis_replicas.clear();
         self.has_dumps = false;
         self.asks_for_dumps = false;
-        self.like_redis = None;
+        self.policies = None;
         self.archive = None;
         self.oversized = None;
         self.spill = None;
@@ -291,6 +291,12 @@ impl Case {
             _ => &[],
         });
         pipelines.flatten().copied()
+    }
+
+    /// Whether connections go to the shared ports instead of the main ones. A former leader with a Sentinel port closes
+    /// the clients of its main port, which only the cases with true roles allow for.
+    pub fn uses_shared_ports(&self) -> bool {
+        self.roles.map_or(self.config.has_sentinel_ports, |roles| roles == Roles::AllMasters)
     }
 
     /// Whether some fault makes a shard evict keys that have an expiry.

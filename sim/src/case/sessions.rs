@@ -21,11 +21,12 @@ pub enum Port {
     Sentinel,
 }
 
-/// The roles that the nodes report on their main ports.
+/// The roles that the clients see, which depend on the port that they connect to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Roles {
+    /// At the shared ports.
     AllMasters,
-    /// As with `--sentinel-replicas`.
+    /// At the main ports.
     True,
 }
 

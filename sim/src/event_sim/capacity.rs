@@ -92,8 +92,7 @@ impl World<'_> {
         let MemoryLimit { bytes, evicts, .. } = host.memory_limit;
         if node.settings().memory_max != bytes {
             let policy = Policy { order: evicts.then_some(Order::Lru), volatile: evicts };
-            let caches = "0".parse().expect("it stands for all strong databases");
-            node.set_settings(Settings { memory_max: bytes, policy, caches, ..*node.settings() });
+            node.set_settings(Settings { memory_max: bytes, policy, ..*node.settings() });
         }
         if host.low_disk.is_reported != host.low_disk.is_low {
             host.low_disk.is_reported = host.low_disk.is_low;

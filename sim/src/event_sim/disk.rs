@@ -11,9 +11,9 @@ use super::{
 };
 use crate::{
     case::Disks,
-    case::{FaultClass, Port, Roles},
+    case::{FaultClass, Port},
     chance::Chance,
-    node_config::{MASTER_NAME, member_config, port_of},
+    node_config::{MASTER_NAME, SHARED_PORT, member_config, port_of},
     trace::EventKind,
 };
 use base::{members::Members, record::Db};
@@ -504,18 +504,13 @@ impl World<'_> {
                 Zone::parse(format!("zone{leader_priority}").as_bytes()).expect("a valid name");
             node.set_settings(Settings { leader_priority, zone, ..*node.settings() });
         }
-        if let Some(seed) = self.case.like_redis {
-            node.set_settings(super::like_redis::settings_of(seed, id, node.settings()));
-        }
         if let Some(file) = self.acl_file(id) {
             node.set_acl_file(self.now(id), None, file);
         }
         if self.case.config.has_sentinel_ports {
             node.set_sentinel(SentinelOptions::new(port_of(Port::Sentinel, id), MASTER_NAME));
         }
-        if self.case.roles == Some(Roles::True) {
-            node.present_followers_as_replicas();
-        }
+        node.set_shared_port(SHARED_PORT);
         node
     }
 

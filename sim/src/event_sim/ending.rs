@@ -1,7 +1,7 @@
 //! The final phase of a run: no more faults start, and only the nodes listed in the case's `core` stay up. Within a
 //! limited time they must serve every database, and all replicas must become identical.
 
-use super::{World, like_redis, net::Event};
+use super::{World, net::Event};
 use crate::{
     case::{FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Feature, Op, Step, search::SearchOp},
     chance::Chance,
@@ -11,7 +11,7 @@ use crate::{
 };
 use base::record::{Db, Version};
 use data::store::strong::has_deadline;
-use node::{Measured, Node, own_status};
+use node::{Node, own_status};
 
 /// The interval at which replicas are compared in the final phase.
 pub(super) const COMPARE_MS: u64 = 100;
@@ -33,8 +33,6 @@ const PROBE_ENTRY_SIZE: usize = 64 + 16 * READ_AT_ONCE;
 const AGAIN_MS: u64 = 200;
 /// If clocks have differed by more than this, the run does not wait for hash fields to expire.
 const SKEW_MAX_MS: u64 = 20_000;
-/// A node reports its settings when it is measured, at most every two seconds.
-const MEASURE_MS: u64 = 2500;
 /// More than a former leader waits before it closes its clients.
 const ROLES_MS: u64 = 4000;
 
@@ -595,31 +593,6 @@ pub(super) fn end_roles(world: &mut World<'_>) -> Result<(), Failure> {
         world.false_claim.take().map_or(Ok(()), Err)?;
     }
     Ok(())
-}
-
-/// Waits until each member names `settings_differ` exactly if it has to. This step changes settings, so it is the last.
-pub(super) fn end_settings(world: &mut World<'_>) -> Result<(), Failure> {
-    let Some(seed) = world.case.like_redis.filter(|_| world.is_led()) else { return Ok(()) };
-    let ids = Vec::from_iter(world.members().map(|(id, _)| id));
-    let until_us = world.net.now_us + world.case.settle_ms() * 1000;
-    loop {
-        for &id in &ids {
-            let (now, host) = (world.now(id), &mut world.hosts[id]);
-            let is_still = host.is_still();
-            let Some(node) = host.node.as_mut().filter(|_| !is_still) else { continue };
-            like_redis::draw_policy(seed, id, node);
-            node.handle_measured(now, Measured::default());
-            world.turn(id);
-        }
-        world.advance(MEASURE_MS)?;
-        let members = Vec::from_iter(world.members().map(|(id, node)| {
-            (id, node, world.case.config.protocol(id, world.hosts[id].incarnation), world.now(id))
-        }));
-        let Some(detail) = like_redis::wrong_status(&members) else { return Ok(()) };
-        if world.net.now_us > until_us {
-            return Err(Failure::new(Kind::Liveness, "status", &detail));
-        }
-    }
 }
 
 /// Completes an upgrade, if all nodes are members and run.

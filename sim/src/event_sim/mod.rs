@@ -16,6 +16,7 @@ use std::{
 use crate::{
     case::{Case, FaultClass, FaultKind, Feature, Features},
     history::Entry,
+    node_config::{FIRST_CLUSTER_PORT, SHARED_PORT},
     oracle::{
         Away, DisasterLoss, Failure, Histories, Kind, Taken,
         audit::{DirectoryIds, RepairPasses},
@@ -69,12 +70,12 @@ mod hangs;
 mod host;
 mod impostor;
 mod indexes;
-mod like_redis;
 mod long_turns;
 mod members;
 mod nemesis;
 mod net;
 mod object_store;
+mod policies;
 mod process_memory;
 mod pubsub;
 mod pubsub_state;
@@ -314,7 +315,7 @@ impl<'c> World<'c> {
                 .and_then(|()| ending::end_upgrade(self))
                 .and_then(|()| self.create_oversized_index())
                 .and_then(|()| self.write_oversized())
-                .and_then(|()| ending::end_settings(self))
+                .and_then(|()| policies::run(self))
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(
@@ -567,7 +568,9 @@ impl<'c> World<'c> {
             return self.net.close(end);
         }
         let mut addresses = Addresses::UNKNOWN;
-        addresses.to.set_port(self.net.ends[end].port);
+        let port = self.net.ends[end].port;
+        let is_shared = self.case.uses_shared_ports() && port < FIRST_CLUSTER_PORT;
+        addresses.to.set_port(if is_shared { SHARED_PORT } else { port });
         self.open(node, end, node::Origin::Accepted(addresses));
         self.pump(end);
     }

@@ -241,8 +241,7 @@ impl Run<'_, '_> {
             let is_still = host.is_still();
             let Some(node) = host.node.as_mut().filter(|_| !is_still) else { continue };
             let policy = Policy { order: Some(Order::Random), volatile: false };
-            let caches = "0".parse().expect("it stands for all strong databases");
-            node.set_settings(Settings { policy, caches, ..*node.settings() });
+            node.set_settings(Settings { policy, ..*node.settings() });
             node.handle_memory_left(left);
             let allowed_bytes = Some(limit);
             node.handle_measured(now, Measured { allowed_bytes, ..Measured::default() });

@@ -124,8 +124,7 @@ subjects! {
         /// A node that has refused its clients for ten seconds names a problem that can explain it. So does one that
         /// has no complete copy, or is open beside its open source. Refusals don't count in the last stage of the
         /// node's removal, or while any link is slowed by a quarter of the request timeout or more. A node lists no
-        /// problem of a member that it does not reach. In the end it names `settings_differ` exactly if clients can
-        /// notice that the members differ.
+        /// problem of a member that it does not reach.
         "status",
         /// After the faults, and after the steps that the status advises, every node that has a majority or says that
         /// it is ready serves reads and writes. Database 1 may wait for the only members that have a horizon, if they
@@ -178,6 +177,9 @@ subjects! {
         /// A member with little memory, beside other programs or without `max-spill` makes no other evict keys, and
         /// catches up once the data fit. All members go by the smallest `max-spill`.
         "small member",
+        /// The most cautious eviction policy of the members applies, even while its member is down and the others
+        /// restart. With all members up, the keys that it allows are evicted.
+        "policies",
     }
     "Backups, following and standbys" {
         /// A backup has every write that was acknowledged before it began.

@@ -154,12 +154,14 @@ fn database_1_serves_again_when_the_only_holder_of_a_horizon_is_removed_as_dead(
 }
 
 #[test]
-fn the_status_shows_that_members_differ_in_their_settings() {
-    let case = |seed| Case { like_redis: Some(seed), ..counting_case(3000, [2000]) };
-    let cases = Vec::from_iter((0..4).map(case));
+fn the_most_cautious_eviction_policy_applies() {
+    let case = |seed| Case { policies: Some(seed), ..counting_case(3000, [2000]) };
+    let cases = Vec::from_iter((0..16).map(case));
     assert!(cases.iter().all(|case| oracle_with(case, None).is_none()));
-    let is_found = |case| oracle_with(case, Some(Mutant::HidesSettings)) == Some("status");
-    assert!(cases.iter().any(is_found));
+    for bug in [Mutant::IgnoresCautiousPolicy, Mutant::IgnoresUnknownPolicy] {
+        let is_found = |case| oracle_with(case, Some(bug)) == Some("policies");
+        assert!(cases.iter().any(is_found), "{bug:?}");
+    }
 }
 
 #[test]

@@ -488,8 +488,10 @@ named! {
         ListsStaleProblems => "lists_stale_problems",
         /// A node serves an RDB dump although the weaker databases have keys.
         DumpLacksWeakerKeys => "dump_lacks_weaker_keys",
-        /// A node does not tell the other members its settings.
-        HidesSettings => "hides_settings",
+        /// A node evicts by its own policy although another member has a more cautious one.
+        IgnoresCautiousPolicy => "ignores_cautious_policy",
+        /// A node evicts although it does not know the policy of a voter.
+        IgnoresUnknownPolicy => "ignores_unknown_policy",
         /// A standby does not raise its versions above those of its source.
         StandbyKeepsVersions => "standby_keeps_versions",
         /// Undo does not mark the keys that it restores as changed for the search indexes.

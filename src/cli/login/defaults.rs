@@ -16,7 +16,7 @@ use tool::Failure;
 
 use crate::cli::{
     config_file::{self, LOGIN_KEYS, SWITCH_WORDS, variable},
-    paths, settings,
+    deleted_names, paths, settings,
 };
 
 /// The keys that say how a node uses TLS.
@@ -120,7 +120,8 @@ fn known_key(name: &str) -> Result<Option<&'static str>, String> {
     let typed = if name == "password" { "password-file".to_owned() } else { name.to_lowercase() };
     match LOGIN_KEYS.into_iter().find(|key| strsim::osa_distance(key, &typed) <= 1) {
         Some(key) if key == name => Ok(Some(key)),
-        _ if settings::is_setting(name) => Ok(None),
+        // During an upgrade, a tool may read the file of a node that still runs the release before.
+        _ if settings::is_setting(name) || deleted_names::explain(name).is_some() => Ok(None),
         Some(key) => Err(format!("there is no setting {name:?}; the nearest is {key}")),
         None => Err(format!(
             "there is no setting {name:?}; besides those of a node, there are user, cacert, cert, key and sni"

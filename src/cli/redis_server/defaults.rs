@@ -13,7 +13,7 @@ use super::{
     storage::{self, Storage, has_data},
     translation::{DEFAULT_BIND, DEFAULT_PORT, Translation, hosts},
 };
-use crate::cli::settings::{LoadedSettings, flags::RedisAccess, presets::LIKE_REDIS};
+use crate::cli::settings::{LoadedSettings, flags::RedisAccess};
 
 /// The settings with which a node has data that others may depend on, whatever `save` says.
 const PERSISTENT: [&str; 6] =
@@ -56,10 +56,7 @@ pub(super) fn complete(
         (is_alone && has_new_port, "advertise", &own),
         (keeps_nothing, "keep-history", "0"),
         (plan.daemonizes, "log-file", "/dev/null"),
-    ]
-    .into_iter()
-    .chain(LIKE_REDIS.shared_rows().map(|(name, value)| (true, name, value)))
-    {
+    ] {
         if applies && !given.is_set(name) {
             plan.settings.insert(name.to_owned(), Some(value.to_owned()));
         }

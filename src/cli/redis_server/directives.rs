@@ -41,7 +41,8 @@ const IGNORED: &str = "\
     cluster-slot-migration-write-pause-timeout cluster-slot-stats-enabled commandlog-large-reply-max-len \
     commandlog-large-request-max-len commandlog-reply-larger-than commandlog-request-larger-than crash-log-enabled \
     crash-memcheck-enabled debug-context disable-thp dual-channel-replication-enabled enable-debug-assert \
-    enable-debug-command enable-module-command enable-protected-configs events-per-io-thread hash-seed \
+    enable-debug-command enable-module-command enable-protected-configs events-per-io-thread \
+    extended-redis-compatibility hash-seed \
     hide-user-data-from-log ignore-warnings io-threads io-threads-always-active io-threads-do-reads key-load-delay \
     key-memory-histograms latency-tracking-info-percentiles lazyexpire-nested-arbitrary-keys \
     list-max-ziplist-entries list-max-ziplist-value loading-process-events-interval-bytes locale-collate \

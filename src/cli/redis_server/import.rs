@@ -6,9 +6,9 @@
 
 use std::{fs, io, path::Path, sync::Arc};
 
-use base::{limits::Timing, members::Members, record::Db, time::Millis};
+use base::{limits::Timing, members::Members, time::Millis};
 use client::ConnectOptions;
-use data::command::{eviction::Policy, parameters::Settings};
+use data::command::parameters::Settings;
 use migration::{ImportMemory, Loaded, RedisFiles};
 use os::{
     AccessOptions, DataOptions, Directory, Listeners, Reactor, SpillSettings, config::Fsync,
@@ -42,7 +42,7 @@ pub(super) fn into_node(
     reactor: &mut Reactor,
 ) -> Result<(), Failure> {
     let limit = os::process_limit(settings.process_max).unwrap_or(u64::MAX);
-    let policy = if settings.caches.has(Db::STRONG) { settings.policy } else { Policy::NONE };
+    let policy = settings.policy;
     let memory_max = if settings.memory_max > 0 { settings.memory_max + spill.size_max } else { 0 };
     let spill_folder =
         (spill.size_max > 0).then(|| spill.directory.as_deref().unwrap_or(folder).to_owned());

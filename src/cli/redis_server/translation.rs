@@ -29,7 +29,7 @@ use super::{
     input::{Directive, Input},
     modules, words,
 };
-use crate::cli::settings::is_switch;
+use crate::cli::{deleted_names, settings::is_switch};
 
 pub(super) const DEFAULT_PORT: u16 = 6379;
 pub(super) const DEFAULT_BIND: &str = "* -::*";
@@ -121,6 +121,11 @@ impl<'a> Translator<'a> {
         let (kind, flag) = (kind_of(name), flag_of(self.flags, name));
         if name == "loadmodule" || name == "rename-command" {
             return self.change_commands(directive);
+        }
+        // CONFIG REWRITE has written `max-memory-databases` under its name in CONFIG.
+        let deleted = deleted_names::explain(&name.replacen("maxmemory", "max-memory", 1));
+        if let Some(why) = deleted.filter(|_| kind.is_none()) {
+            return self.problems.push(format!("{origin}: {why}"));
         }
         let name = match kind {
             Some(Kind::Setting(ours)) => ours,
@@ -231,9 +236,6 @@ impl<'a> Translator<'a> {
         if is_switch(flag) {
             if self.is_on(name, false) {
                 self.result.settings.insert(name.to_owned(), None);
-            } else if flag.get_action().takes_values() {
-                // A preset may have turned this switch on.
-                self.set(name, "no".to_owned());
             }
             return;
         }

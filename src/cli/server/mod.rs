@@ -1,6 +1,6 @@
 //! `quorate PORT`: runs one node until it is stopped.
 //!
-//! It prints four lines once clients can connect: where it listens, its peers, its data, and what to try. A
+//! Once clients can connect, it prints where it listens, its peers, its data, its status page, and what to try. A
 //! recovery that takes more than a second prints its progress.
 
 pub(crate) mod demo;
@@ -9,7 +9,12 @@ mod membership;
 pub(super) mod own_node;
 mod standby;
 
-use std::{ffi::OsString, net::SocketAddr, path::Path, sync::Arc};
+use std::{
+    ffi::OsString,
+    net::{Ipv4Addr, SocketAddr},
+    path::Path,
+    sync::Arc,
+};
 
 use backups::{Founder, NodeArchive, check_restore_has_ended};
 use base::members::Members;
@@ -183,7 +188,11 @@ fn open_other_ports(
     access: &mut AccessOptions,
     http: Option<SocketAddr>,
 ) -> Result<String, Failure> {
-    let mut ports = String::new();
+    let (mut ports, main_pages) = (String::new(), pages_line(listeners, access));
+    if let Some(port) = &mut access.shared_port {
+        *port = listeners.add_port(*port)?;
+        ports += &format!("shared     port {port}, on which every node says master\n");
+    }
     if let Some(SentinelOptions { port, name, .. }) = &mut access.sentinel {
         *port = listeners.add_port(*port)?;
         ports += &format!("sentinel   port {port}, for clients that ask for {name}\n");
@@ -201,7 +210,21 @@ fn open_other_ports(
     access.access.http_ip = http.as_ref().map(SocketAddr::ip);
     let pages =
         http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
-    Ok(ports + &pages.unwrap_or_default())
+    Ok(ports + &pages.or(main_pages).unwrap_or_default())
+}
+
+/// Returns the line of the startup output with the status page of the main port, unless there is only a Unix socket.
+fn pages_line(listeners: &Listeners, access: &AccessOptions) -> Option<String> {
+    let has_localhost = listeners.addresses().any(|address| {
+        let ip = address.ip();
+        address.port() == listeners.port() && (ip == Ipv4Addr::LOCALHOST || ip.is_unspecified())
+    });
+    let first = listeners.addresses().next()?.to_string();
+    let address = if has_localhost { format!("localhost:{}", listeners.port()) } else { first };
+    let needs_tls = access.tls.as_ref().is_some_and(|tls| tls.refuses_plain());
+    let scheme = if needs_tls { "https" } else { "http" };
+    let login = if access.needs_password() { ", with a login" } else { "" };
+    Some(format!("pages      {scheme}://{address}/ shows the status{login}\n"))
 }
 
 fn archive_reader(

@@ -9,7 +9,7 @@ use toml_edit::{DocumentMut, Item, Value};
 use tool::Failure;
 
 use super::setting::{CONFIG, Origin, Setting, is_for_one_start, is_switch, name_of, names_of};
-use crate::cli::config_file;
+use crate::cli::{config_file, deleted_names};
 
 /// The settings that may be empty, with the obvious meaning: no other nodes, no further addresses, and (as in
 /// redis.conf) no log file and no Unix socket.
@@ -25,11 +25,14 @@ pub(super) fn read<'a>(
     command: &'a Command,
 ) -> Result<Vec<(&'a Arg, Setting)>, Failure> {
     let document = config_file::read(path)?;
+    let origin_of = |name: &str| {
+        let span = document.key(name).and_then(toml_edit::Key::span);
+        Origin::File { path: path.to_owned(), line: config_file::line_of(document.raw(), span) }
+    };
+    deleted_names::refuse(document.iter().map(|(name, _)| (origin_of(name), name)))?;
     let mut settings = Vec::new();
     for (name, item) in document.iter() {
-        let span = document.key(name).and_then(toml_edit::Key::span);
-        let line = config_file::line_of(document.raw(), span);
-        let origin = Origin::File { path: path.to_owned(), line };
+        let origin = origin_of(name);
         let refuse = |why: String| Failure::Refused(format!("{origin}: {why}"));
         let flag = flag_of(name, item, command).map_err(refuse)?;
         if let Some(other) = names_of(flag).find(|key| *key != name && document.contains_key(key)) {

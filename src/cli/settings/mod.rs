@@ -2,11 +2,10 @@
 //! order of precedence: `--max-memory`, `QUORATE_MAX_MEMORY`, `max-memory`.
 //!
 //! Each setting is declared once; [`flags`] says where. Variables and keys are turned into flags, and parsed together
-//! with them. A setting that is given in none of these ways has its default, which one of the [`presets`] may change.
+//! with them. A setting that is given in none of these ways has its default.
 
 mod file;
 pub(crate) mod flags;
-pub(super) mod presets;
 mod reload;
 mod setting;
 mod show;
@@ -29,7 +28,7 @@ use tool::Failure;
 use super::{
     arguments::{failure_of, refuse_passwords},
     config_file::{is_login_variable, switch_value, variable},
-    paths,
+    deleted_names, paths,
 };
 use flags::parameters::{DEFAULTS, spec_of};
 pub(super) use reload::LiveSettings;
@@ -69,8 +68,6 @@ pub(super) fn usage_error(error: clap::Error) -> Failure {
 pub(super) struct LoadedSettings {
     pub(super) flags: Flags,
     all: Vec<Setting>,
-    /// The default of each setting in `all`, with the presets that are on.
-    defaults: Vec<Setting>,
 }
 
 impl LoadedSettings {
@@ -81,6 +78,8 @@ impl LoadedSettings {
 
     /// Like `load`, with a fallback `port` for when no setting names one.
     pub(super) fn with_port(arguments: &[OsString], port: Option<&str>) -> Result<Self, Failure> {
+        deleted_names::refuse_flags(arguments)?;
+        deleted_names::refuse_variables()?;
         let command = Flags::add_to(Command::new("quorate")).no_binary_name(true);
         // Ignore errors in this first pass: an argument that a flag requires may come from a variable or the file.
         let given = command.clone().ignore_errors(true).try_get_matches_from(arguments);
@@ -106,11 +105,9 @@ impl LoadedSettings {
             value: port.into(),
             origin: Origin::Default,
         }));
-        let defaults = Vec::from_iter(flags.iter().map(|flag| default_setting(flag, &set)));
         let (mut all, mut words) = (Vec::new(), Vec::new());
-        for (flag, default) in flags.iter().zip(&defaults) {
+        for flag in flags {
             let found = set.iter().find(|setting| setting.name == name_of(flag));
-            let found = found.or_else(|| (default.origin != Origin::Default).then_some(default));
             let added = found.filter(|setting| setting.origin != Origin::Flag);
             if let Some(Setting { value, origin, .. }) = added
                 && is_switch(flag)
@@ -122,18 +119,19 @@ impl LoadedSettings {
                 )));
             }
             words.extend(added.and_then(|setting| to_argument(flag, setting)));
-            all.push(found.unwrap_or(default).clone());
+            all.push(found.cloned().unwrap_or_else(|| default_setting(flag)));
         }
         words.extend_from_slice(arguments);
         refuse_passwords(&words)?;
         let matches = command.clone().try_get_matches_from(words);
         let flags = matches.and_then(|matches| Flags::from_arg_matches(&matches));
-        Ok(Self { flags: flags.map_err(|error| error_with_origin(error, &all))?, all, defaults })
+        Ok(Self { flags: flags.map_err(|error| error_with_origin(error, &all))?, all })
     }
 
-    /// Whether a flag, a variable, the file or a preset has given this setting a value, or turned this switch on.
+    /// Whether a flag, a variable or the file has given this setting a value, or turned this switch on.
     pub(super) fn is_set(&self, name: &str) -> bool {
-        is_set(&self.all, name)
+        let is_given = |it: &Setting| it.origin != Origin::Default && it.value != "false";
+        self.all.iter().any(|it| it.name == name && is_given(it))
     }
 
     /// Returns the settings that CONFIG SET can change, for what runs before the node has got them.
@@ -179,7 +177,7 @@ impl Setting {
         let Self { name, value, origin } = self;
         let (variable, path) = (variable(name), Path::new(value));
         let is_empty = env::var_os(&variable).is_some_and(|text| is_blank(&text));
-        if is_empty && origin.is_default() {
+        if is_empty && *origin == Origin::Default {
             // Compose files leave variables empty on purpose. Warn only where the default could lose data or
             // protection.
             if ["acl-file", "archive", "data", "password-file", "secret-file", "tls-cert"]
@@ -197,10 +195,6 @@ impl Setting {
             );
         }
     }
-}
-
-fn is_set(settings: &[Setting], name: &str) -> bool {
-    settings.iter().any(|it| it.name == name && it.origin != Origin::Default && it.value != "false")
 }
 
 /// Converts the value of a switch, such as `yes`, to `true` or `false`. Any other value stays as it is.
@@ -242,7 +236,7 @@ fn with_path_resolved(flag: &Arg, setting: Setting) -> Result<Setting, Failure> 
     }
     let base = match origin {
         Origin::File { path, .. } => path.parent(),
-        Origin::Flag | Origin::Variable(_) | Origin::Preset(_) | Origin::Default => None,
+        Origin::Flag | Origin::Variable(_) | Origin::Default => None,
     };
     let path = paths::resolve(value.as_ref(), base.unwrap_or_else(|| Path::new("")))
         .map_err(|why| Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}")))?;
@@ -256,12 +250,9 @@ fn with_path_resolved(flag: &Arg, setting: Setting) -> Result<Setting, Failure> 
     Ok(Setting { value: path.into(), ..setting })
 }
 
-/// Returns the value of a setting that the user has not given. `given` are those that the user has given.
-fn default_setting(flag: &Arg, given: &[Setting]) -> Setting {
+/// Returns the value of a setting that the user has not given.
+fn default_setting(flag: &Arg) -> Setting {
     let name = name_of(flag).to_owned();
-    if let Some((switch, value)) = presets::default_of(&name, |name| is_set(given, name)) {
-        return Setting { name, value: value.into(), origin: Origin::Preset(switch) };
-    }
     let declared = flag.get_default_values().first().map(OsString::from);
     let value = if is_switch(flag) { "false".into() } else { declared.unwrap_or_default() };
     Setting { name, value, origin: Origin::Default }
@@ -296,7 +287,7 @@ fn error_with_origin(error: clap::Error, all: &[Setting]) -> Failure {
         Origin::File { .. } => {
             Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}"))
         }
-        Origin::Flag | Origin::Preset(_) | Origin::Default => usage_error(error),
+        Origin::Flag | Origin::Default => usage_error(error),
     }
 }
 

@@ -1,7 +1,6 @@
 //! The settings of a running node: SIGHUP and CONFIG REWRITE.
 //!
-//! A reload applies only what has changed in the file. So a SIGHUP does not undo a CONFIG SET. Turning a preset
-//! on or off needs a restart, so that it never applies in part, and never overrides a CONFIG SET either.
+//! A reload applies only what has changed in the file. So a SIGHUP does not undo a CONFIG SET.
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -83,7 +82,6 @@ impl Configuration for LiveSettings {
         }
         let mut settings = *node.settings();
         for (at, new) in loaded.all.into_iter().enumerate() {
-            let new = if new.origin.is_default() { self.loaded.defaults[at].clone() } else { new };
             if new.value == self.loaded.all[at].value {
                 continue;
             }
@@ -123,9 +121,7 @@ impl Configuration for LiveSettings {
                         "setting saved, but the {origin} overrides it at the next start"
                     );
                 }
-                (Some((_, new)), Origin::File { .. } | Origin::Preset(_) | Origin::Default) => {
-                    *value = new.into()
-                }
+                (Some((_, new)), Origin::File { .. } | Origin::Default) => *value = new.into(),
                 (None, _) => {}
             }
         }

@@ -14,20 +14,8 @@ pub(super) const ARCHIVE: &str = "archive";
 pub(super) enum Origin {
     Flag,
     Variable(String),
-    File {
-        path: PathBuf,
-        line: usize,
-    },
-    /// The default that the preset with this switch gives.
-    Preset(&'static str),
+    File { path: PathBuf, line: usize },
     Default,
-}
-
-impl Origin {
-    /// Whether the user has not given the setting itself.
-    pub(super) const fn is_default(&self) -> bool {
-        matches!(self, Self::Preset(_) | Self::Default)
-    }
 }
 
 impl fmt::Display for Origin {
@@ -36,7 +24,6 @@ impl fmt::Display for Origin {
             Self::Flag => write!(f, "command line"),
             Self::Variable(name) => write!(f, "variable {name}"),
             Self::File { path, line } => write!(f, "{}, line {line}", path.display()),
-            Self::Preset(switch) => write!(f, "default with {switch}"),
             Self::Default => write!(f, "default"),
         }
     }
@@ -59,9 +46,9 @@ pub(super) fn names_of(flag: &Arg) -> impl Iterator<Item = &str> {
     [name_of(flag)].into_iter().chain(flag.get_all_aliases().unwrap_or_default())
 }
 
-/// Whether a flag needs no value. A switch that a preset turns on may have one, as in `--restore-if-empty=no`.
+/// Whether a flag needs no value.
 pub(in crate::cli) fn is_switch(flag: &Arg) -> bool {
-    !flag.get_action().takes_values() || flag.is_require_equals_set()
+    !flag.get_action().takes_values()
 }
 
 /// Whether a flag is meant for a single start. It can't be set in a variable or the file, which would apply to every

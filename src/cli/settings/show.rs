@@ -22,7 +22,7 @@ Examples:
   quorate config --config /etc/quorate/quorate.toml    check a file, and the files that it names
   quorate config 9000 --max-memory 2gb --json
 
-Flags override variables, which override the file, which overrides the defaults of --like-redis.
+Flags override variables, which override the file.
 With exit code 2 a node would refuse to start.";
 
 /// Maximum width to which the column of values is padded.

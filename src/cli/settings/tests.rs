@@ -8,7 +8,6 @@ use clap::{Arg, Command};
 
 use super::{
     flags::{Flags, parameters::spec_of},
-    presets::PRESETS,
     setting::{is_switch, name_of},
 };
 use crate::cli::help::with_units;
@@ -28,22 +27,6 @@ fn the_manual_lists_all_settings() {
     let difference = current.lines().zip(written.lines()).find(|(new, old)| new != old);
     assert_eq!(difference, None, "as the flags are, and as the manual has them");
     assert_eq!(current.len(), written.len(), "one is longer");
-}
-
-#[test]
-fn each_row_of_a_preset_is_a_valid_setting_that_a_flag_can_override() {
-    let command = Flags::add_to(Command::new("quorate"));
-    let flag = |name: &str| command.get_arguments().find(|flag| name_of(flag) == name).expect(name);
-    for preset in PRESETS {
-        assert!(is_switch(flag(preset.switch)));
-        for row in preset.rows {
-            assert!(flag(row.name).get_action().takes_values(), "{}", row.name);
-            assert!(row.needs.is_none_or(|name| name_of(flag(name)) != row.name));
-            let words =
-                ["quorate".to_owned(), "9000".to_owned(), format!("--{}={}", row.name, row.value)];
-            command.clone().try_get_matches_from(words).expect(row.name);
-        }
-    }
 }
 
 /// Returns one table for each heading of `--help`.

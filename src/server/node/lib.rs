@@ -110,5 +110,4 @@ mod refusal;
 mod reply_to;
 mod setup;
 mod shards;
-mod shared_settings;
 mod standby;

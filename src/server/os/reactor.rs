@@ -161,7 +161,8 @@ impl Reactor {
         let (limits, password_seed) = (config.limits, clock::password_seed()?);
         let renew = || access.new_node(config.clone(), now, password_seed);
         let mut node = renew();
-        let (loading, (startup_bytes, _)) = (Loading::begin(clock), memory::resident_bytes());
+        let (loading, (startup_bytes, _)) =
+            (Loading::begin(clock, &members), memory::resident_bytes());
         let early_clients = EarlyClients {
             poll: &mut poll,
             sockets: &mut sockets,

@@ -5,8 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The problems that are about other nodes than the one that reports them. Their text says which.
-const ABOUT_OTHERS: [&str; 9] = [
-    "settings_differ",
+const ABOUT_OTHERS: [&str; 8] = [
     "member_down",
     "member_stalled",
     "member_too_small",

@@ -36,7 +36,7 @@ pub fn alternative(name: &str) -> Option<Alternative> {
         "daemonize" | "pidfile" | "supervised" => {
             Nothing("a node stays in the foreground, and notifies systemd if that has started it")
         }
-        "databases" => Setting("strong-databases", ", but there are always 16"),
+        "databases" => Nothing("there are always 16 databases"),
         "logfile" => Setting("log-file", ""),
         "loglevel" => Setting("log", ""),
         "masterauth" | "primaryauth" | "tls-cluster" | "tls-replication" => Setting(

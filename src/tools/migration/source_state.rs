@@ -82,8 +82,8 @@ impl SourceState {
         self.is_cluster || self.field("cluster_enabled") == Some("1")
     }
 
-    /// Returns whether the server is a quorate node. INFO is checked too, because a node can be configured to call
-    /// itself Redis in HELLO.
+    /// Returns whether the server is a quorate node. INFO is checked too, because only earlier releases may give that
+    /// name in HELLO.
     pub(crate) fn is_quorate(&self) -> bool {
         self.reports_quorate || self.field("quorate_version").is_some()
     }

@@ -18,8 +18,7 @@ use crate::{
     shard_backups::{add, sharded},
 };
 
-const CACHE: [&str; 6] =
-    ["--max-memory", "4mb", "--max-memory-policy", "allkeys-lru", "--max-memory-databases", "0"];
+const CACHE: [&str; 4] = ["--max-memory", "4mb", "--eviction-policy", "allkeys-lru"];
 
 /// Writes `count` keys of 1,000 bytes. `options` are those of SET.
 fn fill(nodes: &Nodes, prefix: &str, count: u64, options: &str) {
@@ -67,15 +66,6 @@ fn an_import_or_restore_fails_if_the_leader_evicts_its_keys() {
     target.client(0).wait_for("AUTH mover sesame", "OK");
     let without_info = format!("redis://mover:sesame@{}", address(&target));
     expect_evictions(&["restore", &file, "--to", &without_info], 5000, &target);
-}
-
-#[test]
-fn evictions_are_noticed_through_a_follower_that_behaves_like_redis() {
-    let flags = [&CACHE[..], &["--like-redis"]].concat();
-    let (source, target) = (Nodes::start(1), Nodes::start_with(3, &flags));
-    fill(&source, "k", 5000, "");
-    let follower = format!("127.0.0.1:{}", target.ports[(target.leader() + 1) % 3]);
-    expect_evictions(&["import", &address(&source), "--to", &follower], 5000, &target);
 }
 
 #[test]

@@ -52,8 +52,8 @@ mod versions;
 mod waits;
 mod workload;
 
-/// Percentage of the seeds whose members may differ in the settings that `--like-redis` changes.
-const LIKE_REDIS_PERCENT: u64 = 15;
+/// Percentage of the seeds that end with members of different eviction policies.
+const POLICIES_PERCENT: u64 = 15;
 
 /// Overrides what the seeds would draw, for all cases of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -151,8 +151,8 @@ impl Case {
         if features.has(Feature::Users) {
             users::add_file(&mut case);
         }
-        let may_differ = Chance::new(seed, "like redis", 0).percent(LIKE_REDIS_PERCENT);
-        case.like_redis = (may_differ && operations.is_none()).then_some(seed);
+        let may_differ = Chance::new(seed, "policies", 0).percent(POLICIES_PERCENT);
+        case.policies = (may_differ && operations.is_none()).then_some(seed);
         sessions::limit_heartbeat(&mut case);
         sessions::limit_roles(&mut case);
         if features.has(Feature::Spill) {
@@ -190,7 +190,7 @@ impl Case {
             redis_replicas: Vec::new(),
             has_dumps: false,
             asks_for_dumps: false,
-            like_redis: None,
+            policies: None,
             archive: None,
             sessions: Vec::new(),
             roles: None,

@@ -87,8 +87,8 @@ pub(super) fn limit_heartbeat(case: &mut Case) {
     }
 }
 
-/// Makes all nodes masters if a case has Sentinel ports and allows no errors. A former leader would close its clients,
-/// and those of the workload don't send their requests again.
+/// Sends the clients to the shared ports if a case has Sentinel ports and allows no errors. A former leader would close
+/// them at its main port, and those of the workload don't send their requests again.
 pub(super) fn limit_roles(case: &mut Case) {
     let allows_no_errors = case.keeps_serving()
         || case.served_from_ms().is_some()

@@ -14,7 +14,7 @@ use super::{
     step::{Next, NodeView, View},
 };
 use crate::{
-    case::{Case, Feature, Features, Op, Port, Roles, Session, Task},
+    case::{Case, Feature, Features, Op, Port, Session, Task},
     node_config::{MASTER_NAME, port_of},
     oracle::{Failure, Kind},
 };
@@ -203,7 +203,7 @@ impl<'c> Tasks<'c> {
         Ok(())
     }
 
-    /// Checks that a Sentinel has named a leader, or itself as during an election in which all nodes are masters.
+    /// Checks that a Sentinel has named a leader.
     fn check_master(
         &self,
         asked: usize,
@@ -213,8 +213,7 @@ impl<'c> Tasks<'c> {
         let port = address.get(1).and_then(number);
         let is_named = |node| port == Some(port_of(Port::Main, node).into());
         let mut members = self.case.cluster_of(asked);
-        let stands_in = |node| node == asked && self.case.roles != Some(Roles::True);
-        if members.any(|node| is_named(node) && (stands_in(node) || view.nodes[node].has_led))
+        if members.any(|node| is_named(node) && view.nodes[node].has_led)
             || !self.has_fixed_members()
         {
             return Ok(());

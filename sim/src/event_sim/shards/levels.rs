@@ -198,7 +198,10 @@ impl<'a> LevelClient<'a> {
         match self.chance.below(10) {
             0..4 => Task::Read,
             4..6 => Task::Delete,
-            6 => Task::Set(self.last_number, Some(self.chance.pick(&[20, 200, 200, 1000]))),
+            // The registers allow no eviction before a value expires.
+            6 if !self.setup.evicts => {
+                Task::Set(self.last_number, Some(self.chance.pick(&[20, 200, 200, 1000])))
+            }
             _ => Task::Set(self.last_number, None),
         }
     }

@@ -5,7 +5,6 @@
 //! one. SHUTDOWN and the commands on the standard input stop and start single nodes, so that a failover can be tried.
 
 mod input;
-mod marker;
 mod nodes;
 
 use std::{
@@ -101,8 +100,7 @@ impl Demo {
     /// Starts all nodes, and a thread that adds the shards and then prints the welcome text.
     fn start(&self, data: &Path, nodes: &mut Nodes) -> Result<(), Failure> {
         let (mut bound, mut sentinels, mut clusters) = (Vec::new(), Vec::new(), Vec::new());
-        let is_like_redis = marker::is_like_redis(data);
-        for (mut settings, mut listeners) in self.bind(data, is_like_redis)? {
+        for (mut settings, mut listeners) in self.bind(data)? {
             for port in [&mut settings.sentinel_port, &mut settings.cluster_port] {
                 *port = listeners.add_port(*port).or_else(|_| listeners.add_port(0))?;
             }
@@ -111,12 +109,7 @@ impl Demo {
             bound.push((settings, listeners));
         }
         bound.into_iter().try_for_each(|(settings, listeners)| nodes.add(settings, listeners))?;
-        let mut text = self.welcome_text(&sentinels, &clusters);
-        if is_like_redis {
-            marker::write(data)?;
-        } else {
-            text += &marker::advice(data);
-        }
+        let text = self.welcome_text(&sentinels, &clusters);
         let (first, shards, events) = (self.port, self.shards, nodes.sender());
         // This thread is not joined, because a signal may stop the nodes before it is done.
         thread::Builder::new().spawn(move || {
@@ -127,11 +120,7 @@ impl Demo {
     }
 
     /// Binds the main port of each node.
-    fn bind(
-        &self,
-        data: &Path,
-        is_like_redis: bool,
-    ) -> Result<Vec<(NodeSettings, Listeners)>, Failure> {
+    fn bind(&self, data: &Path) -> Result<Vec<(NodeSettings, Listeners)>, Failure> {
         let count = NODES * self.shards;
         let too_high = || Failure::Refused(format!("{count} nodes need a lower --port"));
         let ports =
@@ -144,9 +133,8 @@ impl Demo {
                     sentinel_port: self.sentinel_port.saturating_add(port - self.port),
                     cluster_port: self.cluster_port.saturating_add(port - self.port),
                     peers: shard.iter().map(|port| format!("localhost:{port}")).collect(),
-                    path: data.join(format!("{}{port}", marker::NODE_PREFIX)),
+                    path: data.join(format!("quorate-{port}")),
                     links_max,
-                    is_like_redis,
                 };
                 let listeners = settings.bind()?;
                 bound.push((settings, listeners));

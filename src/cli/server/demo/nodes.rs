@@ -23,10 +23,7 @@ use tool::{Failure, output::print};
 use tracing::info_span;
 
 use super::input::{self, Command};
-use crate::cli::{
-    admin::request::fetch_status,
-    settings::{flags::sentinel::DEFAULT_NAME, presets::LIKE_REDIS},
-};
+use crate::cli::{admin::request::fetch_status, settings::flags::sentinel::DEFAULT_NAME};
 
 /// How often the loop checks for a signal.
 const SIGNAL_CHECK: Duration = Duration::from_millis(50);
@@ -42,7 +39,6 @@ pub(super) struct NodeSettings {
     pub(super) peers: Vec<String>,
     pub(super) path: PathBuf,
     pub(super) links_max: usize,
-    pub(super) is_like_redis: bool,
 }
 
 impl NodeSettings {
@@ -73,9 +69,6 @@ impl NodeSettings {
         let (members, timing) = (self.config()?.into_members(self.port), Timing::DEFAULT);
         let mut reactor =
             Reactor::new(listeners, members, self.links_max, timing, access, &data, &mut |_| {})?;
-        if self.is_like_redis {
-            reactor.change_settings(|settings| LIKE_REDIS.apply_to(settings));
-        }
         reactor.catch_signals(None)?;
         Ok(reactor)
     }

@@ -56,8 +56,8 @@ impl Flags {
         paths::resolve_in_flags(Self::augment_args(command).args(parameters::flags()))
     }
 
-    /// Stores the options for the sentinel port, the cluster port and the Unix socket in `access`. `port` is the
-    /// node's main port.
+    /// Stores the options for the sentinel port, the cluster port, the shared port and the Unix socket in `access`.
+    /// `port` is the node's main port.
     pub(crate) fn add_client_ports(
         &self,
         config: &Config,
@@ -68,9 +68,10 @@ impl Flags {
         let mut taken: Vec<u16> =
             config.listen().iter().chain(&http).map(SocketAddr::port).chain([port]).collect();
         access.sentinel = self.sentinel.options(port, &taken)?;
-        access.followers_are_replicas = self.sentinel.sentinel_replicas;
         taken.extend(access.sentinel.as_ref().map(|options| options.port));
         access.cluster = self.cluster.options(&taken)?;
+        taken.extend(access.cluster.as_ref().map(|options| options.port));
+        access.shared_port = self.network.shared_port(&taken)?;
         access.unix_socket = self.unix_socket.options()?;
         Ok(())
     }

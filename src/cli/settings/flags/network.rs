@@ -40,6 +40,13 @@ pub(crate) struct NetworkFlags {
     #[arg(long, value_name = "HOST[:PORT]")]
     pub(crate) advertise: Option<String>,
 
+    /// Say master on this second port [default: none]
+    ///
+    /// It is for a load balancer, or another address that leads to several nodes. Every node that serves reports the
+    /// role master there, while on the main port only the leader does. In all else the two ports are the same.
+    #[arg(long, value_name = "PORT")]
+    shared_port: Option<u16>,
+
     /// Require the password in this file from clients
     ///
     /// It is read again when it changes, and ignored once a command or the ACL file has changed the default user.
@@ -154,7 +161,7 @@ impl NetworkFlags {
                 tls,
                 ignores_certificate_names: self.redis.ignores_certificate_names,
                 sentinel: None,
-                followers_are_replicas: false,
+                shared_port: None,
                 cluster: None,
                 unix_socket: None,
             },
@@ -184,6 +191,16 @@ impl NetworkFlags {
                 "--http needs a port of its own; port {port} already serves the same pages, with a login"
             ))),
             _ => Ok(self.http),
+        }
+    }
+
+    /// Returns the shared port, if there is one. `taken` lists the node's other ports.
+    pub(super) fn shared_port(&self, taken: &[u16]) -> Result<Option<u16>, Failure> {
+        match self.shared_port {
+            Some(port @ 1..) if taken.contains(&port) => Err(Failure::Refused(format!(
+                "--shared-port needs a port of its own; this node uses {port} already"
+            ))),
+            port => Ok(port),
         }
     }
 
@@ -289,6 +306,7 @@ mod tests {
             acl_file: None,
             user_lines: None,
             http: None,
+            shared_port: None,
             redis: RedisAccess::default(),
             tls,
         };

@@ -20,14 +20,6 @@ pub(crate) struct NodeFlags {
     #[arg(value_parser = port)]
     pub(crate) port: u16,
 
-    /// Behave as Redis does; recommended for a new cluster
-    ///
-    /// It only changes the defaults of other settings: strong-databases is auto, max-memory-databases is 0,1,2,
-    /// extended-redis-compatibility is yes, sentinel-replicas is on, and with an archive restore-if-empty is on. In an
-    /// existing cluster, an eviction policy then applies to database 0 too.
-    #[arg(long)]
-    like_redis: bool,
-
     /// Read settings from this TOML file
     ///
     /// Its keys are the flag names, plus "port". SIGHUP reloads the file.

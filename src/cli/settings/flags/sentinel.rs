@@ -1,11 +1,10 @@
 //! The flags for the sentinel port, at which a node behaves like Redis Sentinel.
 
-use clap::{ArgAction, Args};
+use clap::Args;
 use node::SentinelOptions;
 use tool::Failure;
 
 use super::network::advertised;
-use crate::cli::config_file::switch_value;
 
 pub(crate) const DEFAULT_NAME: &str = "mymaster";
 /// Maximum length of the master name, in bytes.
@@ -16,7 +15,7 @@ const NAME_SIZE_MAX: usize = 128;
 pub(crate) struct SentinelFlags {
     /// Act as a Redis Sentinel on this port [default: none]
     ///
-    /// Sentinel clients ask this port for a live node. It needs no login.
+    /// Sentinel clients ask this port for the leader, and for the followers as its replicas. It needs no login.
     #[arg(long, value_name = "PORT")]
     sentinel_port: Option<u16>,
 
@@ -39,16 +38,6 @@ pub(crate) struct SentinelFlags {
     #[arg(long, value_name = "PORT", requires = "sentinel_port")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     sentinel_announce_port: Option<u16>,
-
-    /// Report true roles: only the leader is the master
-    ///
-    /// A follower reports role:slave, though it serves every command, and sentinels list it as a replica. Set it on
-    /// all nodes; it needs no sentinel port. With --like-redis it is on. Give --sentinel-replicas=no if one address
-    /// leads to several nodes.
-    #[arg(long, value_name = "no", action = ArgAction::Set, num_args = 0..=1, require_equals = true)]
-    #[arg(default_value_t = false, default_missing_value = "true", value_parser = switch_value)]
-    #[arg(hide_default_value = true)]
-    pub(super) sentinel_replicas: bool,
 }
 
 impl SentinelFlags {

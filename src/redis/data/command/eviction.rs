@@ -2,8 +2,6 @@
 
 use std::{fmt, str::FromStr};
 
-use base::record::Db;
-
 /// Redis' `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
@@ -37,6 +35,42 @@ const POLICIES: [(&str, Policy); 8] = [
 
 impl Policy {
     pub const NONE: Self = Self { order: None, volatile: false };
+
+    #[must_use]
+    pub const fn scope(self) -> Scope {
+        match self.order {
+            None => Scope::NoKeys,
+            Some(_) if self.volatile => Scope::Volatile,
+            Some(_) => Scope::AllKeys,
+        }
+    }
+
+    /// Returns this policy, limited to the keys of `scope`.
+    #[inline]
+    #[must_use]
+    pub const fn within(self, scope: Scope) -> Self {
+        match (scope, self.order) {
+            (Scope::NoKeys, _) | (_, None) => Self::NONE,
+            (Scope::Volatile, order) => Self { order, volatile: true },
+            (Scope::AllKeys, _) => self,
+        }
+    }
+}
+
+/// The keys that a policy may evict. The most cautious scope comes first, and members send each other its number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    #[default]
+    NoKeys = 0,
+    Volatile = 1,
+    AllKeys = 2,
+}
+
+impl Scope {
+    #[must_use]
+    pub fn from_number(number: u8) -> Option<Self> {
+        [Self::NoKeys, Self::Volatile, Self::AllKeys].into_iter().find(|it| *it as u8 == number)
+    }
 }
 
 impl FromStr for Policy {
@@ -55,42 +89,5 @@ impl fmt::Display for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let named = POLICIES.iter().find(|(_, policy)| policy == self);
         f.write_str(named.map_or("noeviction", |(name, _)| name))
-    }
-}
-
-/// The databases whose keys may be evicted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Caches([bool; Db::COUNT]);
-
-impl Caches {
-    /// Databases 1 and 2. Locks and counters in database 0 must not be evicted unless the operator allows it.
-    pub const DEFAULT: Self = Self([false, true, true]);
-
-    pub fn has(self, db: Db) -> bool {
-        self.0.get(db.index()) == Some(&true)
-    }
-
-    pub fn iter(self) -> impl Iterator<Item = Db> {
-        Db::ALL.into_iter().filter(move |db| self.has(*db))
-    }
-}
-
-impl FromStr for Caches {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, &'static str> {
-        let mut caches = Self([false; Db::COUNT]);
-        for number in text.split(',') {
-            let db = number.trim().parse().ok().and_then(Db::new);
-            caches.0[db.ok_or("argument must be a list of databases, like 0,1,2")?.index()] = true;
-        }
-        Ok(caches)
-    }
-}
-
-impl fmt::Display for Caches {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let numbers: Vec<String> = self.iter().map(|db| db.number().to_string()).collect();
-        f.write_str(&numbers.join(","))
     }
 }

@@ -308,7 +308,7 @@ const ROWS: &[Spec] = &specs! {
         "LOLWUT [VERSION version]" "Return the versions of quorate and of Redis that it reports, without Redis' art"
         => Inside(run::other::lolwut);
     "role" 1 Server [] "noscript loading stale fast" "admin dangerous"
-        "ROLE" "Return master if this node is serving requests, since every node accepts writes";
+        "ROLE" "Return master at the leader, and slave at a follower, which accepts writes too";
     "psync" -3 Server [] "admin noscript no_async_loading no_multi" ""
         "PSYNC replicationid offset" "For a Redis replica: send the strong databases, and then their committed writes";
     "sync" 1 Server [] "admin noscript no_async_loading no_multi" ""

@@ -124,9 +124,8 @@ frames! {
         /// The limit of the sender's process, what it needs besides its data and buffers, a limit for the data
         /// that results from that, and what it has free. It gets no answer.
         126 Memory { limit: u64, rest: u64, ceiling: u64, free: u64 },
-        /// From protocol 22 on, for the receiver's status: whether the sender's HELLO says `redis`, whether it has an
-        /// eviction policy, whether that may evict from the strong databases, and whether the sender reports its true
-        /// role. It gets no answer.
+        /// Only in protocol 22: whether the sender's HELLO says `redis`, whether it has an eviction policy, whether
+        /// that may evict from the strong databases, and whether the sender reports its true role. It gets no answer.
         133 Settings { says_redis: bool, has_policy: bool, evicts_strong: bool, true_roles: bool },
         /// The size at which the data must stop growing, because other programs use the memory of
         /// the sender's container or machine, or `u64::MAX`. It gets no answer.
@@ -214,6 +213,10 @@ frames! {
         /// Before a `Welcome`, and after a change: the `leader-priority` of this incarnation, in two's complement, and
         /// its `availability-zone`. Not sent by an incarnation that has always had the defaults.
         85 Placement { incarnation: u64, priority: u32, zone: &'a [u8] as Rest },
+        /// From protocol 23 on, before a `Welcome` and after a change: which keys the eviction policy of a member may
+        /// evict, after this many changes in this incarnation. `scope` is 0 for none, 1 for those with an expiry, and 2
+        /// for all. Not sent by a node that has never had a policy.
+        160 Policy { member: NodeId, incarnation: u64, changes: u64, scope: u8 },
     }
 
     /// Removing tombstones while members are away. Either side can send `Horizon`, the accepting side sends

@@ -17,7 +17,6 @@ use crate::{
     },
     peers::{Peer, Service},
     refusal::Refusal,
-    shared_settings::{self, SharedSettings},
 };
 use base::{
     members::Quorums,
@@ -26,6 +25,7 @@ use base::{
     time::{Millis, Now},
 };
 use cluster::{Advice, Remedy, Who};
+use data::command::eviction::Scope;
 
 /// What the status of a node says about that node.
 #[derive(Debug)]
@@ -138,7 +138,7 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, Advice)> + us
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
         .chain([zone_problem(node), lease_problem(node)])
-        .chain([eviction_problem(node), shared_settings_problem(node), uncopied_problem(node)])
+        .chain([eviction_problem(node), uncopied_problem(node)])
         .flatten()
 }
 
@@ -182,18 +182,6 @@ fn eviction_problem(node: &Node) -> Option<(Kind, Advice)> {
     let advice = capacity::eviction::futility(node.databases(), node.settings())?;
     // A node that is still fetching its keys may get some that it can evict.
     node.votes().then_some((Kind::EvictsNothing, advice))
-}
-
-fn shared_settings_problem(node: &Node) -> Option<(Kind, Advice)> {
-    let own = SharedSettings::of(node.settings(), node.directory.followers_are_replicas);
-    let live = || node.peers.iter().filter(|peer| peer.links.is_live());
-    let others = || live().filter_map(|peer| Some((peer.id, peer.settings?)));
-    if others().all(|(_, settings)| settings == own) {
-        return None;
-    }
-    let all = others().chain([(node.members.me(), own)]);
-    let named = all.map(|(id, settings)| (node.members.name(id), settings));
-    Some((Kind::SettingsDiffer, shared_settings::problem(named.collect())?))
 }
 
 fn lease_problem(node: &Node) -> Option<(Kind, Advice)> {
@@ -429,12 +417,13 @@ fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, Advice)>; 2] {
         if let Some(advice) = spill::shortage(node) {
             return (Kind::MemoryFull, advice);
         }
-        let steps = format!(
-            "delete keys, raise the limit, or change max-memory-policy ({}) or max-memory-databases ({})",
-            settings.policy, settings.caches
-        );
         let text = format!("the data exceed {name}, so writes are refused");
-        (Kind::MemoryFull, Advice::by_hand(text, steps))
+        let advice = cautious_members(node, &text).unwrap_or_else(|| {
+            let policy = settings.policy;
+            let steps = format!("delete keys, raise the limit, or change eviction-policy ({policy})");
+            Advice::by_hand(text, steps)
+        });
+        (Kind::MemoryFull, advice)
     });
     let measured = node.monitoring.stats.load.measured.unwrap_or_default();
     let low = match measured.resident_bytes.zip(measured.allowed_bytes) {
@@ -442,10 +431,11 @@ fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, Advice)>; 2] {
             format!("the process uses {} of the {} that it may", size(resident), size(allowed)),
             "add memory, or lower max-memory",
         )),
-        _ if is_near(counted, limit) && settings.policy.order.is_none() => Some(Advice::by_hand(
-            format!("the data take {}, and {name} is {}", size(counted), size(limit)),
-            "delete keys, or raise the limit",
-        )),
+        _ if is_near(counted, limit) && settings.policy_in_force().order.is_none() => {
+            let text = format!("the data take {}, and {name} is {}", size(counted), size(limit));
+            cautious_members(node, &text)
+                .or_else(|| Some(Advice::by_hand(text, "delete keys, or raise the limit")))
+        }
         _ => None,
     };
     if node.capacity.budget.members.is_too_small() {
@@ -453,6 +443,32 @@ fn memory_problems(node: &Node, now: Now) -> [Option<(Kind, Advice)>; 2] {
     }
     let waits = node.capacity.waits.problem(now.mono);
     [full, waits.or(low).map(|advice| (Kind::MemoryLow, advice))]
+}
+
+/// Adds to a `finding` which members keep this node from evicting what its own policy allows, if there are any.
+fn cautious_members(node: &Node, finding: &str) -> Option<Advice> {
+    let settings = node.settings();
+    if settings.scope_of_peers >= settings.policy.scope() {
+        return None;
+    }
+    let (mut reasons, mut steps) = (Vec::new(), "give all members the same eviction-policy");
+    for (member, scope) in node.capacity.policies.of_peers(&node.members) {
+        let reason = match scope {
+            Some(scope) if scope > settings.scope_of_peers => continue,
+            Some(Scope::NoKeys) => "does not allow eviction",
+            Some(Scope::Volatile | Scope::AllKeys) => "evicts only keys with an expiry",
+            None => "has not reported its policy",
+        };
+        if !node.peers.in_reach().contains(member) {
+            steps =
+                "start or remove the members that are down, and give all the same eviction-policy";
+        }
+        reasons.push(format!("{} {reason}", node.members.name(member)));
+    }
+    let (policy, reasons) = (settings.policy, reasons.join(", and "));
+    let own = node.members.name(node.members.me());
+    let text = format!("{finding}; {own} has the policy {policy}, but {reasons}");
+    Some(Advice::by_hand(text, steps))
 }
 
 /// Describes data that have reached what other programs leave for them, or will soon.

@@ -109,10 +109,13 @@ impl Eviction {
             self.active_until = now.mono + PAUSE;
         }
         let (is_idle, due_at) = (now.mono >= self.active_until, self.due_at.take());
-        let leaves_it = is_idle && due_at.is_none() && !settings.caches.has(Db::STRONG);
-        let slack = if leaves_it { settings.data_limit() / SLACK_PART } else { 0 };
         let limit = std::mem::replace(&mut self.limit, settings.data_limit());
-        if excess(databases, settings) <= slack || !has_candidates(databases, settings) {
+        let excess = excess(databases, settings);
+        if excess == 0 || !has_candidates(databases, settings) {
+            return false;
+        }
+        let leaves_it = is_idle && due_at.is_none() && !has_strong_candidates(databases, settings);
+        if leaves_it && excess <= settings.data_limit() / SLACK_PART {
             return false;
         }
         if leaves_it || due_at.is_some_and(|due| due > now.mono) {
@@ -151,7 +154,7 @@ impl Eviction {
     /// Records that the eviction of a key of database 1 waits for a majority. Returns where to send the answer.
     pub(crate) fn expect_answer(&mut self, size: u32, settings: &Settings) -> ReplyTo {
         self.pending += u64::from(size);
-        ReplyTo::Eviction { size, volatile: settings.policy.volatile }
+        ReplyTo::Eviction { size, volatile: settings.policy_in_force().volatile }
     }
 
     pub(crate) fn on_answer(&mut self, now: Now, size: u32, answer: &Answer<'_>) {
@@ -178,7 +181,7 @@ impl Eviction {
             *looks = looks.saturating_sub(1);
             // Outside the strong databases an expired value can't be deleted; a sweep frees it.
             if (db == Db::STRONG || header.is_visible(now.wall_ms))
-                && let Some(worth) = worth(db, &header, cache)
+                && let Some(worth) = worth(&header, cache)
             {
                 sample.push(Candidate {
                     worth,
@@ -219,9 +222,8 @@ impl Eviction {
     }
 
     fn may_evict(&self, db: Db, cache: &Cache<'_>) -> bool {
-        let (Settings { policy, caches, .. }, peers) = (cache.settings, cache.peers);
+        let (policy, peers) = (cache.settings.policy_in_force(), cache.peers);
         match db {
-            _ if !caches.has(db) => false,
             Db::STRONG => cache.takes_strong,
             Db::QUORUM => cache.takes_quorum && peers.have_quorum(),
             _ if policy.volatile => {
@@ -236,59 +238,43 @@ impl Eviction {
     /// has changed, since it was chosen.
     fn confirm(&self, victim: &Candidate, cache: &Cache<'_>) -> Option<u32> {
         let held = cache.databases.header((victim.db, victim.strong_db), &victim.key)?;
-        let is_same =
-            held.version() == victim.version && worth(victim.db, &held, cache)? <= victim.worth;
+        let is_same = held.version() == victim.version && worth(&held, cache)? <= victim.worth;
         (is_same && self.may_evict(victim.db, cache))
             .then(|| (held.encoded_size() + RECORD_COST) as u32)
     }
 }
 
 /// Whether the policy allows any key to be evicted.
-pub(crate) fn has_candidates(
-    databases: Databases<'_>,
-    Settings { policy, caches, holds_eviction, .. }: &Settings,
-) -> bool {
+pub(crate) fn has_candidates(databases: Databases<'_>, settings: &Settings) -> bool {
+    let policy = settings.policy_in_force();
     policy.order.is_some()
-        && !holds_eviction
-        && caches.iter().any(|db| has_evictable(databases, db, policy.volatile))
+        && !settings.holds_eviction
+        && Db::ALL.into_iter().any(|db| has_evictable(databases, db, policy.volatile))
 }
 
-/// Whether the policy would evict keys of some database if that database were listed in `max-memory-databases`.
-pub(super) fn spares_a_database(
-    databases: Databases<'_>,
-    Settings { policy, caches, .. }: &Settings,
-) -> bool {
-    let is_spared = |db| !caches.has(db) && has_evictable(databases, db, policy.volatile);
-    policy.order.is_some() && Db::ALL.into_iter().any(is_spared)
+/// Like [`has_candidates`], for the strong databases alone.
+pub(super) fn has_strong_candidates(databases: Databases<'_>, settings: &Settings) -> bool {
+    has_candidates(databases, settings)
+        && has_evictable(databases, Db::STRONG, settings.policy_in_force().volatile)
 }
 
-/// Returns why the eviction policy can evict nothing, and what to do. A policy that may get keys to evict later counts
-/// only when the data are near their limit.
+/// Describes a volatile policy that can evict nothing, once the data are near their limit.
 pub(crate) fn futility(databases: Databases<'_>, settings: &Settings) -> Option<Advice> {
-    let Settings { policy, caches, .. } = settings;
-    if policy.order.is_none() || settings.holds_eviction || has_candidates(databases, settings) {
-        return None;
-    }
-    let limit = settings.data_limit();
+    let (policy, limit) = (settings.policy_in_force(), settings.data_limit());
+    let has_keys =
+        |is_volatile| Db::ALL.into_iter().any(|db| has_evictable(databases, db, is_volatile));
     let is_near = limit > 0 && counted(databases) > limit / 10 * 9;
-    let spares = is_near && spares_a_database(databases, settings);
-    let has_keys = |db| has_evictable(databases, db, false);
-    let (why, steps) = if !caches.has(Db::STRONG) && (spares || !caches.iter().any(has_keys)) {
-        (
-            "it applies to no strong database",
-            "add 0 to max-memory-databases, as --like-redis does by default, or choose noeviction",
-        )
-    } else if spares {
-        ("the keys are in databases that max-memory-databases leaves out", "add them there")
-    } else if is_near && caches.iter().any(has_keys) {
-        ("no key has an expiry", "set expiries, choose allkeys-lru, or raise the limit")
-    } else {
-        return None;
-    };
-    let finding = format!(
-        "max-memory-policy {policy} can evict nothing, so writes get OOM at the memory limit: {why}"
-    );
-    Some(Advice::by_hand(finding, steps))
+    let is_futile = policy.volatile
+        && !settings.holds_eviction
+        && is_near
+        && has_keys(false)
+        && !has_keys(true);
+    is_futile.then(|| {
+        let finding = format!(
+            "eviction-policy {policy} can evict nothing, so writes get OOM at the memory limit: no key has an expiry"
+        );
+        Advice::by_hand(finding, "set expiries, choose allkeys-lru on all members, or raise the limit")
+    })
 }
 
 /// Whether a database has keys that a policy can evict. The keys of a source that the cluster follows are all kept.
@@ -298,9 +284,9 @@ fn has_evictable(databases: Databases<'_>, db: Db, is_volatile: bool) -> bool {
 }
 
 /// Returns how valuable a record is: lower values are evicted first. Returns `None` if it must not be evicted.
-fn worth(db: Db, header: &KeyHeader<'_>, Cache { settings, usage, .. }: &Cache<'_>) -> Option<u64> {
-    let Settings { policy, caches, .. } = settings;
-    let may_go = caches.has(db) && (!policy.volatile || header.expires_at_ms().is_some());
+fn worth(header: &KeyHeader<'_>, Cache { settings, usage, .. }: &Cache<'_>) -> Option<u64> {
+    let policy = settings.policy_in_force();
+    let may_go = !policy.volatile || header.expires_at_ms().is_some();
     if !may_go || header.is_tombstone() {
         return None;
     }

@@ -1,13 +1,13 @@
 //! Only the leader evicts keys of the strong databases, but each node has its own memory limit. So a follower that is
 //! above its limit sends that limit to the leader, which applies it for a short time.
 
-use super::{eviction::has_candidates, memory::excess};
-use base::{
-    record::Db,
-    time::{Instant, Millis},
-};
+use super::{eviction::has_strong_candidates, memory::excess};
+use base::time::{Instant, Millis};
 use data::{
-    command::{eviction::Policy, parameters::Settings},
+    command::{
+        eviction::{Policy, Scope},
+        parameters::Settings,
+    },
     store::Databases,
 };
 
@@ -18,8 +18,8 @@ const VALID: Millis = Millis(250);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lowest {
     sent_at: Option<Instant>,
-    /// The last limit received from a follower, the policy to evict by, and when both stop applying.
-    received: Option<(u64, Policy, Instant)>,
+    /// The last limit received from a follower, the keys that its policy may evict, and when both stop applying.
+    received: Option<(u64, Scope, Instant)>,
 }
 
 impl Lowest {
@@ -30,8 +30,7 @@ impl Lowest {
         databases: Databases<'_>,
         settings: &Settings,
     ) -> Option<u64> {
-        let is_above = settings.caches.has(Db::STRONG) && excess(databases, settings) > 0;
-        if !is_above || !has_candidates(databases, settings) {
+        if excess(databases, settings) == 0 || !has_strong_candidates(databases, settings) {
             return self.sent_at.take().map(|_| 0);
         }
         self.sent_at.take_if(|at| *at + REPEAT <= now);
@@ -40,25 +39,26 @@ impl Lowest {
         is_due.then_some(settings.data_limit())
     }
 
-    /// Handles a follower's limit, and returns whether this node applies it. It does not if its own settings exclude
-    /// the strong databases from eviction, or already evict at least as much.
+    /// Handles a follower's limit, and returns whether this node applies it. It does not if its own limit is at most as
+    /// high.
     pub(crate) fn on_heard(
         &mut self,
         now: Instant,
         (limit, policy): (u64, Policy),
         own: &Settings,
     ) -> bool {
-        let evicts_as_much = own.policy.order.is_some() && (1..=limit).contains(&own.data_limit());
-        let counts = limit > 0 && own.caches.has(Db::STRONG) && !evicts_as_much;
-        self.received = counts.then_some((limit, policy, now + VALID));
+        let counts = limit > 0 && !(1..=limit).contains(&own.data_limit());
+        self.received = counts.then_some((limit, policy.scope(), now + VALID));
         counts
     }
 
-    /// Returns the settings by which this node evicts: its own, with a follower's limit and policy while those apply.
+    /// Returns the settings by which this node evicts: its own, with a follower's limit while that applies. The
+    /// follower's policy can only spare more keys.
     pub(crate) fn applied_to(&self, now: Instant, own: &Settings) -> Settings {
         match self.received {
-            Some((memory_max, policy, until)) if now < until => {
-                Settings { memory_max, policy, spill_in_force: 0, ..*own }
+            Some((memory_max, scope, until)) if now < until => {
+                let scope_of_peers = own.scope_of_peers.min(scope);
+                Settings { memory_max, scope_of_peers, spill_in_force: 0, ..*own }
             }
             _ => *own,
         }

@@ -29,6 +29,7 @@ mod lowest;
 pub(crate) mod members;
 pub(crate) mod memory;
 mod neighbours;
+pub(crate) mod policies;
 pub(crate) mod reclaim;
 mod report;
 pub(crate) mod share;
@@ -60,9 +61,8 @@ const MISSING_SPILL: &str = "OOM command not allowed when used memory > 'maxmemo
     members have a lower max-spill than the others, which the data exceed: see STATUS";
 const NO_SYSTEM_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'. Other \
     programs use the memory of this node's container or machine, or that of another member: see STATUS";
-const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory'. Keys are \
-    evicted only from the databases in max-memory-databases (default 1,2), and others hold data: add them there, \
-    as in CONFIG SET maxmemory-databases 0,1,2, which is the default with --like-redis";
+const CAUTIOUS_MEMBER: &str = "OOM command not allowed when used memory > 'maxmemory'. Another \
+    member has a more cautious eviction policy, or has not reported one: see STATUS";
 const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'maxmemory'. \
     Tombstones of deleted keys fill it, and wait for members that are down: see STATUS";
 pub(crate) const NO_DISK: &str =
@@ -85,6 +85,7 @@ pub(crate) struct Capacity {
     pub(crate) eviction: Eviction,
     pub(crate) loads: loading::Loads,
     pub(crate) lowest: Lowest,
+    pub(crate) policies: policies::Policies,
     pub(crate) spilling: spill::Spilling,
     pub(crate) stalls: stall::Stalls,
     pub(crate) usage: Usage,
@@ -174,11 +175,8 @@ impl Capacity {
             return self.shortage(databases, settings);
         }
         let settings = &*of_strong(databases, settings);
-        let leader_evicts = || {
-            settings.is_limited_by_process()
-                && settings.caches.has(db)
-                && eviction::has_candidates(databases, settings)
-        };
+        let leader_evicts =
+            || settings.is_limited_by_process() && eviction::has_candidates(databases, settings);
         self.shortage(databases, settings).filter(|error| *error == NO_DISK || !leader_evicts())
     }
 
@@ -295,8 +293,10 @@ impl Capacity {
                 TOO_MANY_TOMBSTONES
             } else if settings.holds_eviction {
                 MISSING_SPILL
-            } else if eviction::spares_a_database(databases, settings) {
-                NOT_A_CACHE
+            } else if settings.scope_of_peers < settings.policy.scope()
+                && !eviction::has_candidates(databases, settings)
+            {
+                CAUTIOUS_MEMBER
             } else if settings.spill_max > 0 {
                 NO_SPILL
             } else if settings.is_limited_by_process() {

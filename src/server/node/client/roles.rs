@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     LinkId,
     connections::{Connection, Connections, state::Client},
+    ports::directory::Directory,
 };
 use base::{
     probe::{Mutant, planted},
@@ -18,7 +19,7 @@ use strong::{Engine, Unblock};
 
 /// How long a client may take to complete the request, pipeline or transaction that it has begun.
 const COMPLETION_MAX: Millis = Millis(1000);
-/// How long a node that serves again waits for clients to ask for its role, if all nodes are masters. A monitor that
+/// How long a node that serves again waits for the clients of its shared port to ask for its role. A monitor that
 /// polls keeps its connection that way.
 const RECHECK: Millis = Millis(1000);
 /// How long a new leader keeps the clients that take it for a replica. In an orderly restart, the old leader ends
@@ -36,7 +37,7 @@ const DEMOTION_DELAY: Millis = Millis(3000);
 const OPERATOR_COMMANDS: [&str; 4] = ["failover", "members", "status", "statusjson"];
 
 /// Whether a client wanted to know the role that it was told.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Interest {
     /// The client has sent HELLO, which most clients do only to choose the protocol.
     Unknown,
@@ -44,17 +45,33 @@ pub(crate) enum Interest {
     Asked,
 }
 
-/// What the clients of the main port were told, and which of them are being closed. The limit on connections bounds
-/// each collection.
-#[derive(Clone, Debug, Default, Hash)]
+/// The port that a client has connected to, unless that is the cluster port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Port {
+    /// Only the leader is a master here. The Unix socket counts as this port.
+    Main,
+    /// Every node that serves is a master here.
+    Shared,
+}
+
+impl Port {
+    pub(crate) fn of(client: &Client, ports: &Directory) -> Self {
+        let is_shared = ports.shared_port == Some(client.client_info.addresses.to.port());
+        if is_shared { Self::Shared } else { Self::Main }
+    }
+}
+
+/// What the clients of the main and the shared port were told, and which of them are being closed. The limit on
+/// connections bounds each collection.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Roles {
-    /// The last established leader, if followers are replicas.
+    /// The last established leader.
     pub(crate) leader: Option<NodeId>,
-    /// The clients by the role that they were last told.
+    /// The clients of the main port, by the role that they were last told.
     told_master: BTreeMap<LinkId, Interest>,
-    told_replica: BTreeMap<LinkId, Interest>,
-    /// When `told_replica` is outdated.
-    recheck_until: Option<Instant>,
+    told_replica: ToldReplica,
+    /// The clients of the shared port that were told that this node does not serve.
+    told_at_shared_port: ToldReplica,
     demoted: Option<Demotion>,
     /// The clients that are to be closed between two requests, and by when at the latest.
     outdated: BTreeMap<LinkId, Instant>,
@@ -62,12 +79,46 @@ pub(crate) struct Roles {
     shut: BTreeSet<LinkId>,
 }
 
+/// Left out of the state's hash, because no client of the exhaustive search asks for a role.
+impl std::hash::Hash for Roles {
+    fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
+}
+
 /// The state of a former leader that has not closed its clients yet.
-#[derive(Clone, Copy, Debug, Hash)]
+#[derive(Clone, Copy, Debug)]
 struct Demotion {
     until: Instant,
     /// The ID of the last client that a Sentinel may have sent here as to the master.
     last_client: Option<u64>,
+}
+
+/// The clients of one port that take this node for a replica.
+#[derive(Clone, Debug, Default)]
+struct ToldReplica {
+    clients: BTreeMap<LinkId, Interest>,
+    /// When that is outdated.
+    until: Option<Instant>,
+}
+
+impl ToldReplica {
+    fn remove(&mut self, link: LinkId) -> Option<Interest> {
+        let told = self.clients.remove(&link);
+        self.until.take_if(|_| self.clients.is_empty());
+        told
+    }
+
+    /// Returns the clients to close, once this node has been a master for `delay`, which is `None` while it is none.
+    fn take_outdated(
+        &mut self,
+        now: Instant,
+        delay: Option<Millis>,
+        table: &Connections,
+    ) -> Vec<LinkId> {
+        let delay = delay.filter(|_| !self.clients.is_empty());
+        self.until = delay.map(|delay| self.until.unwrap_or(now + delay));
+        let is_due = self.until.take_if(|until| *until <= now).is_some();
+        if is_due { take_believers(&mut self.clients, table) } else { Vec::new() }
+    }
 }
 
 impl Roles {
@@ -75,81 +126,92 @@ impl Roles {
         &mut self,
         link: LinkId,
         (is_master, interest): (bool, Interest),
-        has_true_roles: bool,
+        port: Port,
     ) {
         let interest = self.take_told(link).map_or(interest, |before| before.max(interest));
-        if !is_master {
-            self.told_replica.insert(link, interest);
-        } else if has_true_roles {
-            self.told_master.insert(link, interest);
-        }
+        let told = match (port, is_master) {
+            (Port::Main, true) => &mut self.told_master,
+            (Port::Main, false) => &mut self.told_replica.clients,
+            // A node that stops serving refuses requests, which the client notices.
+            (Port::Shared, true) => return,
+            (Port::Shared, false) => &mut self.told_at_shared_port.clients,
+        };
+        told.insert(link, interest);
     }
 
     fn take_told(&mut self, link: LinkId) -> Option<Interest> {
-        let told = self.told_master.remove(&link).or_else(|| self.told_replica.remove(&link));
-        self.recheck_until.take_if(|_| self.told_replica.is_empty());
-        told
+        let told = self.told_master.remove(&link).or_else(|| self.told_replica.remove(link));
+        told.or_else(|| self.told_at_shared_port.remove(link))
     }
 
-    /// Whether there is nothing to do as long as all nodes are masters.
+    /// Whether a turn has nothing to do: `leader`, whom Raft names, is known here, and no client believes otherwise.
     #[inline]
-    pub(crate) fn is_idle(&self) -> bool {
-        self.told_replica.is_empty() && self.outdated.is_empty() && self.shut.is_empty()
+    pub(crate) fn is_idle(&self, leader: Option<NodeId>, me: NodeId) -> bool {
+        let mistaken =
+            if leader == Some(me) { &self.told_replica.clients } else { &self.told_master };
+        leader == self.leader
+            && mistaken.is_empty()
+            && self.told_at_shared_port.clients.is_empty()
+            && self.told_replica.until.is_none()
+            && self.demoted.is_none()
+            && !self.is_closing()
     }
 
-    /// Reports the established leader, if followers are replicas. `has_sentinel` is whether clients may have come here
-    /// without asking for the role.
+    #[inline]
+    pub(crate) fn is_closing(&self) -> bool {
+        !self.outdated.is_empty() || !self.shut.is_empty()
+    }
+
+    /// Reports the established leader. `sentinel` has this node's ports if one of them is a sentinel port, so that
+    /// clients may have come here without asking for the role.
     pub(crate) fn on_leader(
         &mut self,
         now: Instant,
         (leader, me): (Option<NodeId>, NodeId),
-        has_sentinel: bool,
+        sentinel: Option<&Directory>,
         table: &Connections,
     ) {
-        self.recheck(now, (leader == Some(me)).then_some(PROMOTION_DELAY), table);
+        let delay = (leader == Some(me)).then_some(PROMOTION_DELAY);
+        let links = self.told_replica.take_outdated(now, delay, table);
+        self.outdate(now, links);
         let Some(leader) = leader else {
             // This node may lead again.
             return self.demoted.iter_mut().for_each(|it| it.until = now + DEMOTION_DELAY);
         };
         let has_led = self.leader.replace(leader) == Some(me);
+        let has_believers = !self.told_master.is_empty();
         if leader == me {
             self.demoted = None;
-        } else if has_led || (self.demoted.is_none() && !self.told_master.is_empty()) {
+        } else if (has_led && sentinel.is_some())
+            || (has_believers && (has_led || self.demoted.is_none()))
+        {
             let ids = table.iter().map(|(_, client)| client.connection.id());
-            let last_client = ids.max().filter(|_| has_led && has_sentinel);
+            let last_client = ids.max().filter(|_| has_led && sentinel.is_some());
             self.demoted = Some(Demotion { until: now + DEMOTION_DELAY, last_client });
         } else if let Some(Demotion { last_client, .. }) =
             self.demoted.take_if(|it| it.until <= now)
         {
             let mut links = take_believers(&mut self.told_master, table);
             let is_sent = |client: &Client| {
-                Some(client.connection.id()) <= last_client && may_come_from_sentinel(client)
+                Some(client.connection.id()) <= last_client
+                    && sentinel.is_some_and(|ports| may_come_from_sentinel(client, ports))
             };
             links.extend(table.iter().filter(|(_, client)| is_sent(client)).map(|(link, _)| link));
             self.outdate(now, links);
         }
     }
 
-    /// Reports when each member that is out of reach was last alive, if followers are replicas.
+    /// Reports when each member that is out of reach was last alive.
     pub(crate) fn on_lost(&mut self, alive_at: impl Iterator<Item = Instant>) {
-        if let Some(until) = &mut self.recheck_until {
+        if let Some(until) = &mut self.told_replica.until {
             *until = alive_at.map(|at| at + LOSS_DELAY).fold(*until, Instant::max);
         }
     }
 
-    /// Reports whether this node serves, if all nodes are masters.
+    /// Reports whether this node serves, which makes it a master on the shared port.
     pub(crate) fn on_serving(&mut self, now: Instant, serves: bool, table: &Connections) {
-        self.recheck(now, serves.then_some(RECHECK), table);
-    }
-
-    /// Outdates `told_replica` once this node has been a master for `delay`, which is `None` while it is no master.
-    fn recheck(&mut self, now: Instant, delay: Option<Millis>, table: &Connections) {
-        let delay = delay.filter(|_| !self.told_replica.is_empty());
-        self.recheck_until = delay.map(|delay| self.recheck_until.unwrap_or(now + delay));
-        if self.recheck_until.take_if(|until| *until <= now).is_some() {
-            let links = take_believers(&mut self.told_replica, table);
-            self.outdate(now, links);
-        }
+        let links = self.told_at_shared_port.take_outdated(now, serves.then_some(RECHECK), table);
+        self.outdate(now, links);
     }
 
     fn outdate(&mut self, now: Instant, links: Vec<LinkId>) {
@@ -208,7 +270,8 @@ impl Roles {
     }
 
     pub(super) fn note_timers(&self, due: &mut Earliest) {
-        due.maybe(self.recheck_until);
+        due.maybe(self.told_replica.until);
+        due.maybe(self.told_at_shared_port.until);
         due.maybe(self.demoted.map(|demotion| demotion.until));
         due.maybe(self.outdated.values().min().copied());
     }
@@ -233,9 +296,11 @@ fn take_believers(told: &mut BTreeMap<LinkId, Interest>, table: &Connections) ->
 }
 
 /// Whether a Sentinel may have sent the client here, and the client would be better off at the leader.
-fn may_come_from_sentinel(Client { connection, fresh, client_info, .. }: &Client) -> bool {
+fn may_come_from_sentinel(client: &Client, ports: &Directory) -> bool {
+    let Client { connection, fresh, client_info, .. } = client;
     let is_at_main_port = !connection.speaks_cluster()
         && !connection.serves_only_pages()
+        && Port::of(client, ports) == Port::Main
         && !client_info.addresses.is_unix;
     let is_operator = connection.last().is_some_and(|last| OPERATOR_COMMANDS.contains(&last.name));
     // A link that has sent nothing may be a member's.

@@ -65,12 +65,11 @@ impl<'a> Hello<'a> {
         Ok(Self { is_resp3, login, name })
     }
 
-    /// Sets the RESP version and the name, and writes the reply, which is in the new version already. `says_redis` is
-    /// whether the server names itself `redis` instead of `quorate`.
+    /// Sets the RESP version and the name, and writes the reply, which is in the new version already. The server
+    /// names itself `redis`, because some libraries accept no other name.
     pub(super) fn apply(
         self,
         connection: &mut Connection,
-        says_redis: bool,
         (role, zone): (&str, Option<&str>),
         reply: Reply<'_, '_>,
     ) {
@@ -83,10 +82,9 @@ impl<'a> Hello<'a> {
         if reply.style() != Style::Plain {
             reply.set_style(connection.spoken(Style::Resp));
         }
-        let server = if says_redis { "redis" } else { "quorate" };
         let mode = if connection.speaks_cluster() { "cluster" } else { "standalone" };
         reply.map(7 + zone.iter().len());
-        for word in ["server", server, "version", REDIS_VERSION] {
+        for word in ["server", "redis", "version", REDIS_VERSION] {
             reply.bulk(word.as_bytes());
         }
         reply.bulk(b"proto");
@@ -124,8 +122,8 @@ pub(super) fn hello<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_
     }
     let role = replication::tell_role(call, Interest::Unknown);
     let role = if role == Role::Master { "master" } else { "replica" };
-    let (says_redis, zone) = (call.node.settings().says_redis, call.node.settings().zone);
-    hello.apply(call.connection(), says_redis, (role, zone.name()), reply);
+    let zone = call.node.settings().zone;
+    hello.apply(call.connection(), (role, zone.name()), reply);
     Ok(())
 }
 

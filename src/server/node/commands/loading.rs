@@ -24,6 +24,8 @@ use data::{
 #[derive(Debug)]
 pub struct Loading<'a, F> {
     pub connection: &'a mut Connection,
+    /// Whether the node is the only member of its cluster. HELLO calls any other one a replica, as it does not lead.
+    pub is_alone: bool,
     /// The error for requests that need the node.
     pub refusal: &'a str,
     /// A function that may answer such a request after all. It returns whether it has.
@@ -61,7 +63,8 @@ where
             }
             ("hello", _) => match connection::Hello::parse(args)? {
                 hello if hello.login.is_none() => {
-                    hello.apply(self.connection, false, ("master", None), reply)
+                    let role = if self.is_alone { "master" } else { "replica" };
+                    hello.apply(self.connection, (role, None), reply)
                 }
                 _ => reply.error(self.refusal),
             },

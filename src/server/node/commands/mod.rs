@@ -49,7 +49,7 @@ pub(crate) use call::Call;
 pub(crate) use config::{NOT_ALONE, finish_set as finish_config_set};
 pub(crate) use leaderless::finish as finish_fan_out;
 pub use loading::Loading;
-pub(crate) use replication::master_of_main_port;
+pub(crate) use replication::master_at;
 
 #[cfg(test)]
 mod tests;

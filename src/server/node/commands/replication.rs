@@ -6,12 +6,12 @@
 //! | port | master | replica whose link is up |
 //! |---|---|---|
 //! | cluster port | the node that CLUSTER SLOTS names | the other nodes that reach the leader |
-//! | main port | every node that serves | none |
-//! | main port with `--sentinel-replicas` | the leader | the other nodes that reach the leader |
+//! | main port and Unix socket | the leader | the other nodes that reach the leader |
+//! | shared port | every node that serves | none |
 //!
 //! Any other node is a replica whose link is down, as a replica of Redis is when it is cut off. So it fails the check
-//! for `role:master` of a load balancer or a client. So does the main port of a cluster that is not open: each of its
-//! nodes is a replica of the other cluster.
+//! for `role:master` of a load balancer or a client. So do the main and the shared port of a cluster that is not open:
+//! each of its nodes is a replica of the other cluster.
 
 use super::{
     call::{Call, Outcome, Reply},
@@ -20,7 +20,11 @@ use super::{
 };
 use crate::{
     Node,
-    client::{Holding, roles::Interest, wait::Wanted},
+    client::{
+        Holding,
+        roles::{Interest, Port},
+        wait::Wanted,
+    },
     connections::{Role, state::Caller},
     peers::Service,
     ports::directory::Mode,
@@ -286,17 +290,17 @@ fn awaits_weaker_keys(ShardState { me, holding, .. }: &ShardState) -> bool {
 
 /// Like [`own_role`], for a client that may choose its node by the reply, and is closed when that is outdated.
 pub(super) fn tell_role(call: &mut Call<'_>, interest: Interest) -> Role {
-    let role = own_role(call);
-    let has_true_roles = call.node.directory.followers_are_replicas;
-    let is_followed = has_true_roles || call.node.standing() == Standing::Open;
+    let (role, port) = (own_role(call), port_of(call));
+    let is_followed = port == Port::Main || call.node.standing() == Standing::Open;
     if is_followed && !call.connection().speaks_cluster() {
-        call.node.clients.roles.on_told(
-            call.link,
-            (role == Role::Master, interest),
-            has_true_roles,
-        );
+        call.node.clients.roles.on_told(call.link, (role == Role::Master, interest), port);
     }
     role
+}
+
+fn port_of(call: &Call<'_>) -> Port {
+    let Node { clients, directory, .. } = &*call.node;
+    clients.table.get(call.link).map_or(Port::Main, |client| Port::of(client, directory))
 }
 
 /// Returns this node's role on the port that the client is connected to.
@@ -309,7 +313,7 @@ pub(super) fn own_role(call: &mut Call<'_>) -> Role {
     }
     let (mode, master) = match cluster_port.as_deref().filter(|_| speaks_cluster) {
         Some(port) => (Mode::Cluster, port.master(members, directory)),
-        None => (Mode::Sentinel, master_of_main_port(call.node, call.now.mono)),
+        None => (Mode::Sentinel, master_at(port_of(call), call.node, call.now.mono)),
     };
     // A replica must name a master. Without a leader that is the last one, or any other member.
     let last = || members.peers().find(|id| Some(*id) == call.node.clients.roles.leader);
@@ -334,18 +338,18 @@ fn role_in_closed_cluster(node: &Node) -> Role {
     Role::Replica { host, port: port.unwrap_or(0), is_linked }
 }
 
-/// Returns the member that clients of the main port see as master, if there is one. If all nodes are masters, this one
-/// stays so during an election, because requests wait here for the new leader. Otherwise a leader is the master from
-/// its election on, because the other nodes' sentinels name it before it serves.
-pub(crate) fn master_of_main_port(node: &Node, now: Instant) -> Option<NodeId> {
+/// Returns the member that the clients of a port see as master, if there is one. On the shared port this node stays so
+/// during an election, because requests wait here for the new leader. On the main port a leader is the master from its
+/// election on, because the other nodes' sentinels name it before it serves.
+pub(crate) fn master_at(port: Port, node: &Node, now: Instant) -> Option<NodeId> {
     let (raft, me) = (node.raft(), node.members.me());
     let is_in_reach = |id: &NodeId| *id == me || node.peers.in_reach().contains(*id);
     match raft.leader().filter(|id| raft.is_serving() && is_in_reach(id)) {
         _ if node.peers.service.refusal().is_some() => None,
-        Some(leader) if node.directory.followers_are_replicas => Some(leader),
+        Some(leader) if port == Port::Main => Some(leader),
         Some(_) => Some(me),
         None if node.monitoring.is_leader_overdue(now, &node.setup.timing) => None,
-        None if node.directory.followers_are_replicas && raft.leads().is_none() => None,
+        None if port == Port::Main && raft.leads().is_none() => None,
         None => (node.votes() && node.peers.have_quorum()).then_some(me),
     }
 }

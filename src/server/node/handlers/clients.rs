@@ -19,7 +19,6 @@ use crate::{
     peers::{Service, hangup::Hangup, users::Trust, weaker_keys},
     ports::{directory::Mode, sentinel::Credentials},
     replicas::Source,
-    shared_settings::{self, SharedSettings},
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -113,6 +112,7 @@ impl Node {
             self.open_client(now, link, addresses);
             let Some(served) = served else { continue };
             self.clients.table.take_over(now, link, *served);
+            super::roles::on_taken_over(self, link);
         }
         // These clients were served before the log had shown whether the numbers 1 and 2 are open.
         self.clients.table.renumber(self.strong.log().all_are_strong);
@@ -155,6 +155,7 @@ impl Node {
         super::loading::keep_files_loadable(self);
         self.report_disk_space();
         self.report_memory();
+        super::policies::report_as_earlier_release(self);
         self.capacity.stalls.on_measured(now.mono, measured.running_sync);
         self.watch_stalls(now);
         let found = diagnosis::problems_to_log(self, now);
@@ -205,17 +206,8 @@ impl Node {
         let Some(own) = own else { return };
         let mut encoded = Vec::new();
         own.encode(&mut encoded);
-        let settings =
-            SharedSettings::of(self.settings(), self.directory.followers_are_replicas).frame();
         for peer in self.peers.iter_mut() {
             peer.ask(&Frame::Bulletin { bulletin: &encoded });
-            let shared = self.cluster.protocol_of(peer.id).min(Some(self.cluster.own_protocol()));
-            if is_due
-                && shared >= Some(shared_settings::PROTOCOL)
-                && !planted(Mutant::HidesSettings)
-            {
-                peer.ask(&settings);
-            }
         }
         self.monitoring.stats.overview.on_member(at, own);
         if !is_due {
@@ -281,6 +273,7 @@ impl Node {
         self.monitoring.observer.follow(&settings);
         self.clients.table.follow(&settings, &self.setup.limits);
         self.capacity.eviction.is_asked = true;
+        super::policies::follow_own(self);
         self.follow_process_limit();
         self.follow_placement();
         self.dumps.iter_mut().for_each(|dumps| dumps.follow(&self.setup.tuning));

@@ -2,7 +2,7 @@
 //!
 //! This module owns no state. It calls the components in order, and passes each one what it needs from the others.
 
-use super::{memory::passes, roles, spill};
+use super::{memory::passes, policies, roles, spill};
 use crate::{
     Node,
     accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
@@ -162,7 +162,7 @@ impl Node {
             self.run_cluster_port(now);
         }
         self.clients.table.end_turn(now, &mut self.monitoring);
-        if self.directory.followers_are_replicas || !self.clients.roles.is_idle() {
+        if !self.clients.roles.is_idle(self.raft().leader(), self.members.me()) {
             roles::close_outdated(self, now);
         }
         self.forget_closed();
@@ -327,8 +327,10 @@ impl Node {
         }
         let databases = Databases::of(&self.replica.store, &self.tables);
         let own = &self.capacity.reclaim.applied_to(self.setup.settings);
-        if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, databases, own) {
-            self.strong.replicator.send_memory_limit(limit, own.policy);
+        if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, databases, own)
+            && self.raft().leader().is_some_and(|leader| policies::follows_reports(self, leader))
+        {
+            self.strong.replicator.send_memory_limit(limit, own.policy_in_force());
         }
         if self.clients.client_pause.is_on() {
             self.capacity.eviction.due_at = None;

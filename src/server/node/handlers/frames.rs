@@ -199,6 +199,9 @@ impl Node {
                 let placement = Placement::decode(priority, zone).ok_or(Hangup::Unexpected)?;
                 self.on_placement((to, incarnation), placement);
             }
+            (Side::Dialed { to, .. }, Frame::Policy { .. }) => {
+                super::policies::on_frame(self, to, frame)?;
+            }
             (Side::Accepted { begun: true, .. }, Frame::Address { member, address }) => {
                 let address = MemberAddress::decode(address).ok_or(Hangup::Unexpected)?;
                 self.handle_address(now, member, &address);
@@ -343,7 +346,7 @@ impl Node {
                 self.on_locate(from, id, (db, strong), key);
             }
             Frame::Bulletin { bulletin } => self.on_bulletin(now, from, bulletin)?,
-            Frame::Settings { .. } => self.peers.on_settings(from, frame),
+            Frame::Settings { .. } => super::policies::on_frame(self, from, frame)?,
             Frame::DiskSpace { usable } => self.on_disk_space(from, usable),
             Frame::Memory { .. } | Frame::GrowthMax { .. } => self.on_memory(from, frame),
             Frame::MemoryUsage { .. } => member_memory::on_usage(self, now, from, frame),

@@ -71,6 +71,7 @@ impl Node {
             return Ok(());
         }
         self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
+        super::policies::introduce(self, link, from);
         if !member_memory::introduce(self, link, from) {
             return Ok(());
         }
@@ -249,13 +250,12 @@ impl Node {
             return Ok(());
         }
         let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
-        // The peer may have restarted with other settings, or with a release that reports none.
-        peer.settings = None;
         let duplicate = peer.on_answered_at_address(&self.replica, asked_ms, incarnation);
         self.close_all(now, duplicate);
         self.on_welcomed_anew(now, to, incarnation);
         self.directory.on_welcomed(to, incarnation, &self.members);
         self.renew_placement(to, incarnation);
+        super::policies::on_welcome(self, to, incarnation);
         let is_resumed = self.begin_stream(now, link, to, welcome)?;
         self.with_cluster(now, |cluster, batch, _| {
             cluster.handle_connected(to, incarnation, batch)

@@ -281,6 +281,7 @@ impl Node {
         self.with_cluster(now, |cluster, _, rng| cluster.set_members(&members, rng));
         self.with_quorum(|quorum, replica, log| quorum.set_members(now, replica, log, &members));
         self.members = members;
+        super::policies::follow_members(self);
         self.update_service();
         self.replica.maybe_refilled(&self.group_commit);
         self.actions.push_back(Action::SetMembers);

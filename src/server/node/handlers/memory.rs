@@ -311,7 +311,7 @@ fn evicts_for_writes(node: &Node) -> bool {
 /// Returns the bytes of data that may make way for one large write: what exceeds half of their limit.
 fn evictable(node: &Node) -> u64 {
     let (databases, settings) = (node.databases(), node.settings());
-    let may_evict_all = evicts_for_writes(node) && !settings.policy.volatile;
+    let may_evict_all = evicts_for_writes(node) && !settings.policy_in_force().volatile;
     if may_evict_all { counted(databases).saturating_sub(settings.data_limit() / 2) } else { 0 }
 }
 

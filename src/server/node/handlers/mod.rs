@@ -15,6 +15,7 @@
 //! | `users` | changes of users, and the users in the log |
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `memory` | the memory of the process, and the share of each component |
+//! | `policies` | the reports of the members' eviction policies |
 //! | `loading` | the memory of the process during a replay, and while a snapshot arrives |
 //! | `spill` | how much of the data stays in memory, and the work of spilling the rest |
 //! | `disk` | startup, the log and checkpoints |
@@ -32,6 +33,7 @@ mod member_memory;
 mod membership;
 mod memory;
 pub(crate) mod numbering;
+mod policies;
 mod ports;
 mod roles;
 mod shards;

@@ -34,10 +34,10 @@ impl Node {
         self.sentinel = Some(Box::new(sentinel));
     }
 
-    /// Makes this node report the role of a replica on its main port while it follows, and its sentinel list the
-    /// followers. Must be called before the first link opens.
-    pub fn present_followers_as_replicas(&mut self) {
-        self.directory.present_followers_as_replicas();
+    /// Makes `port` a second main port, on which this node says that it is a master whenever it serves. Must be called
+    /// before the first link opens.
+    pub const fn set_shared_port(&mut self, port: u16) {
+        self.directory.shared_port = Some(port);
     }
 
     /// Returns the sentinel if the link is a connection to the sentinel port.

@@ -2,28 +2,43 @@
 //!
 //! This module owns no state.
 
-use crate::{Action, Node, client::Clients, commands::master_of_main_port};
+use crate::{
+    Action, LinkId, Node,
+    client::{
+        Clients,
+        roles::{Interest, Port},
+    },
+    commands::master_at,
+};
 use base::time::Now;
 use data::store::strong::Standing;
 
+/// Notes that HELLO may have told a client of a replica, while this node was loading its data.
+pub(super) fn on_taken_over(node: &mut Node, link: LinkId) {
+    let client = node.clients.table.get(link).filter(|it| !it.connection.speaks_cluster());
+    if let Some(client) = client.filter(|_| node.members.len() > 1) {
+        let port = Port::of(client, &node.directory);
+        node.clients.roles.on_told(link, (false, Interest::Unknown), port);
+    }
+}
+
 /// Closes the clients whose view of this node's role is outdated.
+#[inline(never)]
 pub(super) fn close_outdated(node: &mut Node, now: Now) {
     let log = node.strong.log();
+    let is_open = log.is_serving() && node.standing() == Standing::Open;
+    let has_applied_term = log.committed().term == node.raft().term();
     // A former leader must not keep its clients for as long as it needs to catch up.
-    let is_replica = node.directory.followers_are_replicas && node.raft().leads().is_none();
-    let is_established = log.is_serving()
-        && (is_replica || log.committed().term == node.raft().term())
-        && node.standing() == Standing::Open;
-    let master = master_of_main_port(node, now.mono).filter(|_| is_established);
+    let is_established = is_open && (has_applied_term || node.raft().leads().is_none());
+    let leader = master_at(Port::Main, node, now.mono).filter(|_| is_established);
+    let serves = is_open && has_applied_term && master_at(Port::Shared, node, now.mono).is_some();
     let Clients { roles, table, .. } = &mut node.clients;
-    if !node.directory.followers_are_replicas {
-        roles.on_serving(now.mono, master.is_some(), table);
-    } else {
-        let lost = node.peers.iter().filter(|peer| !peer.links.is_live());
-        roles.on_lost(lost.map(|peer| peer.links.alive_at()));
-        roles.on_leader(now.mono, (master, node.members.me()), node.sentinel.is_some(), table);
-    }
-    if roles.is_idle() {
+    roles.on_serving(now.mono, serves, table);
+    let lost = node.peers.iter().filter(|peer| !peer.links.is_live());
+    roles.on_lost(lost.map(|peer| peer.links.alive_at()));
+    let sentinel = node.sentinel.is_some().then_some(&node.directory);
+    roles.on_leader(now.mono, (leader, node.members.me()), sentinel, table);
+    if !roles.is_closing() {
         return;
     }
     let is_monitor = |link| node.monitoring.observer.monitors.is_monitor(link);

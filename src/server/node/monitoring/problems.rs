@@ -51,7 +51,6 @@ pub(crate) enum Kind {
     ZoneHasMajority,
     LeaseLapses,
     EvictsNothing,
-    SettingsDiffer,
     KeysNotCopied,
     SpillFull,
     SpillSlow,
@@ -61,7 +60,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 49] = [
+    pub(crate) const NAMES: [&str; 48] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -105,7 +104,6 @@ impl Kind {
         "zone_has_majority",
         "lease_lapses",
         "evicts_nothing",
-        "settings_differ",
         "keys_not_copied",
         "spill_full",
         "spill_slow",
@@ -130,7 +128,6 @@ impl Kind {
             Self::ZoneHasMajority => Some("zones"),
             Self::LeaseLapses => Some("lease"),
             Self::EvictsNothing => Some("eviction"),
-            Self::SettingsDiffer => Some("settings"),
             Self::OldDatabaseNumbers | Self::KeysNotCopied => Some("databases"),
             Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
                 Some("shards")

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{LinkId, checkpoint::Activity, shared_settings::SharedSettings, wire::Frame};
+use crate::{LinkId, checkpoint::Activity, wire::Frame};
 use base::{
     limits::Timing,
     members::{Ids, Members, Quorums, Votes},
@@ -60,8 +60,6 @@ pub(crate) struct Peer {
     pub(crate) all_are_strong: bool,
     /// Whether the peer has started with an empty directory, and knew no stored value for those numbers.
     pub(crate) is_new: bool,
-    /// What the peer has last reported of its settings.
-    pub(crate) settings: Option<SharedSettings>,
     pub(crate) logs: Logs,
     pub(crate) callers: Callers,
     pub(crate) users: UsersReports,
@@ -108,7 +106,6 @@ impl Peer {
             is_candidate: true,
             all_are_strong: false,
             is_new: false,
-            settings: None,
             logs: Logs::default(),
             callers: Callers::default(),
             users: UsersReports::default(),
@@ -243,17 +240,6 @@ impl Peers {
     #[cold]
     pub(crate) fn have_indexes(&self) -> bool {
         self.iter().any(|peer| peer.votes_in_reach() && peer.health.has_indexes())
-    }
-
-    /// Records what a peer reports of its settings.
-    pub(crate) fn on_settings(&mut self, from: NodeId, frame: Frame<'_>) {
-        let Frame::Settings { says_redis, has_policy, evicts_strong, true_roles } = frame else {
-            return;
-        };
-        if let Some(peer) = self.get_mut(from) {
-            peer.settings =
-                Some(SharedSettings { says_redis, has_policy, evicts_strong, true_roles });
-        }
     }
 
     pub(crate) fn new(members: &Members, now: Now) -> Self {

@@ -43,8 +43,8 @@ impl ClientPort {
 pub(crate) struct Directory {
     /// By mode: the port on which this node listens, and what it advertises.
     own: BTreeMap<Mode, (u16, ClientPort)>,
-    /// Whether followers are presented as replicas to the clients of the main port and the sentinel port.
-    pub(crate) followers_are_replicas: bool,
+    /// The port on which every node that serves says that it is a master. It is never advertised.
+    pub(crate) shared_port: Option<u16>,
     /// By peer and mode: the incarnation that sent the advertisement, and the advertisement itself.
     peers: BTreeMap<(NodeId, Mode), (u64, ClientPort)>,
     pub(crate) placements: Placements,
@@ -53,10 +53,6 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn set_own(&mut self, mode: Mode, listens_on: u16, client_port: ClientPort) {
         self.own.insert(mode, (listens_on, client_port));
-    }
-
-    pub(crate) const fn present_followers_as_replicas(&mut self) {
-        self.followers_are_replicas = true;
     }
 
     /// Returns the port on which this node listens for the clients of a mode.

@@ -137,8 +137,8 @@ impl Listeners {
     }
 
     fn new(listeners: Vec<Listener>, port: u16) -> Result<Self, BindError> {
-        // Each address may also get a sentinel port and a cluster port. HTTP and the Unix socket take one each.
-        let most = (LISTENERS_MAX - 2) / 3;
+        // Each address may also get a shared, a sentinel and a cluster port. HTTP and the Unix socket take one each.
+        let most = (LISTENERS_MAX - 2) / 4;
         if let Some(Listener { address, .. }) = listeners.get(most) {
             let error = io::Error::other(format!("a node has at most {most} addresses"));
             return Err(BindError { address: *address, error });
@@ -165,7 +165,7 @@ impl Listeners {
             }
         }
         self.listeners.append(&mut added);
-        assert!(self.listeners.len() < LISTENERS_MAX, "there are two such ports");
+        assert!(self.listeners.len() < LISTENERS_MAX, "there are three such ports");
         Ok(port)
     }
 

@@ -29,8 +29,8 @@ pub struct AccessOptions {
     pub ignores_certificate_names: bool,
     /// The options of the Sentinel port. The listeners must include that port.
     pub sentinel: Option<SentinelOptions>,
-    /// See [`Node::present_followers_as_replicas`].
-    pub followers_are_replicas: bool,
+    /// See [`Node::set_shared_port`]. The listeners must include that port.
+    pub shared_port: Option<u16>,
     /// The options of the cluster port. The listeners must include that port.
     pub cluster: Option<ClusterOptions>,
     /// The options of the Unix socket. The listeners must include that socket.
@@ -54,8 +54,8 @@ impl AccessOptions {
         if let Some(options) = &self.sentinel {
             node.set_sentinel(options.clone());
         }
-        if self.followers_are_replicas {
-            node.present_followers_as_replicas();
+        if let Some(port) = self.shared_port {
+            node.set_shared_port(port);
         }
         if let Some(options) = &self.cluster {
             node.set_cluster_port(options.clone());

@@ -390,7 +390,7 @@ mod tests {
         listeners.register(poll.registry(), LISTENERS).expect("an event source");
         let registry = poll.registry().try_clone().expect("it can be shared");
         let mut sockets = Sockets::new(registry, &Members::single(port), &stopper, encryption);
-        let loading = Loading::begin(Clock::start());
+        let loading = Loading::begin(Clock::start(), &Members::single(port));
         let sentinel = Some(node::SentinelOptions::new(further[0], "jobs"));
         let cluster = Some(node::ClusterOptions { port: further[1], advertise: None });
         let early_clients = EarlyClients {

@@ -23,7 +23,7 @@ pub fn idle_while<T>(
     access: &AccessOptions,
     wait: impl FnOnce(&Waiting) -> T,
 ) -> Result<T, NodeError> {
-    let (mut poll, loading) = (Poll::new()?, Loading::begin(Clock::start()));
+    let (mut poll, loading) = (Poll::new()?, Loading::begin(Clock::start(), founders));
     let stopper = Stopper::new(poll.registry(), WAKER)?;
     listeners.register(poll.registry(), LISTENERS)?;
     let tls = Encryption::of(access.tls.as_ref(), founders)?;

@@ -10,6 +10,7 @@ use super::{recovery::Recovering, waiting::Waiting};
 use crate::process::clock::Clock;
 use base::{
     limits::Limits,
+    members::Members,
     proto::{Args, Workspace, reply::ReplyWriter},
     time::{Instant, Millis},
 };
@@ -23,6 +24,8 @@ const REPORT_EVERY: Millis = Millis(1000);
 #[derive(Debug)]
 pub(crate) struct Loading {
     clock: Clock,
+    /// See [`node::Loading::is_alone`].
+    is_alone: bool,
     since: Instant,
     /// When the recovery started, in seconds since 1970.
     since_s: u64,
@@ -33,11 +36,12 @@ pub(crate) struct Loading {
 }
 
 impl Loading {
-    pub(crate) fn begin(clock: Clock) -> Self {
+    pub(crate) fn begin(clock: Clock, members: &Members) -> Self {
         let now = clock.now();
         Self {
             since: now.mono,
             clock,
+            is_alone: members.len() == 1,
             since_s: now.wall_ms / 1000,
             bytes: AtomicU64::new(0),
             bytes_total: AtomicU64::new(0),
@@ -117,7 +121,12 @@ impl Loading {
             (called.name == "info").then(|| reply.lines(&self.info())).is_some()
         };
         input.feed(
-            &mut node::Loading { connection, refusal: &self.refusal(), answer },
+            &mut node::Loading {
+                connection,
+                is_alone: self.is_alone,
+                refusal: &self.refusal(),
+                answer,
+            },
             limits,
             workspace,
         );
@@ -145,7 +154,7 @@ mod tests {
 
     #[test]
     fn info_tells_how_far_it_is() {
-        let loading = Loading::begin(Clock::start());
+        let loading = Loading::begin(Clock::start(), &Members::single(1));
         assert!(loading.info().contains("loading_loaded_perc:0\r\n"));
         let progress = Progress { bytes: 30, bytes_total: 120, records: 1 };
         let mut reported = 0;

@@ -162,9 +162,7 @@ fn outcome(name: &str, value: &str) -> String {
         "appendfsync" => "every write is logged, and synced as --fsync says: always, or everysec",
         "cluster-enabled" => "cluster clients need --cluster-port",
         "databases" => "quorate has 16; --db maps higher numbers to them",
-        "maxmemory-policy" => {
-            "use --max-memory-policy, and --max-memory-databases to allow eviction"
-        }
+        "maxmemory-policy" => "use --eviction-policy, on all nodes",
         "min-replicas-to-write" => "not needed, because every write waits for a majority",
         EVENTS if Events::parse(value.as_bytes()).is_some() => "--copy-users copies it",
         EVENTS => "can't be copied, because quorate lacks one of these classes",

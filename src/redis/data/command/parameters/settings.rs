@@ -14,7 +14,7 @@ use super::{
 use crate::{
     command::{
         client_memory::{ClientMemory, OutputLimits},
-        eviction::{Caches, Policy},
+        eviction::{Policy, Scope},
     },
     messages::Events,
 };
@@ -102,6 +102,8 @@ macro_rules! settings {
             pub spill_in_force: u64,
             /// Whether no key is evicted, because some members lack the `max-spill` with which the data have grown.
             pub holds_eviction: bool,
+            /// The keys that the eviction policies of all other members allow to be evicted.
+            pub scope_of_peers: Scope,
             /// The highest value allowed for `maxclients`: its default, or less if the limit on open files at startup
             /// was too low.
             pub clients_ceiling: usize,
@@ -130,6 +132,7 @@ macro_rules! settings {
                     spill_max: 0,
                     spill_in_force: 0,
                     holds_eviction: false,
+                    scope_of_peers: Scope::AllKeys,
                     has_file: false,
                     has_password: false,
                     synced,
@@ -168,16 +171,10 @@ settings! {
         parse process_limit(text);
 
     policy: Policy = Policy::NONE,
-        config "maxmemory-policy", flag "max-memory-policy" "POLICY",
+        config "maxmemory-policy", flag "eviction-policy" "POLICY",
         help "Choose which keys to evict",
         details "The policies are those of Redis: allkeys-lru, -lfu or -random; volatile-lru, -lfu, -random or \
-                 -ttl.",
-        parse from_str(text);
-
-    caches: Caches = Caches::DEFAULT,
-        config "maxmemory-databases", flag "max-memory-databases" "DB,...",
-        help "Evict only from these databases",
-        details "0 stands for all strong databases, 1 for the quorum database, and 2 for the eventual one.",
+                 -ttl. A policy covers every database. Set it on all nodes, because the most cautious one applies.",
         parse from_str(text);
 
     keep_history: Millis = Millis(24 * HOUR_MS),
@@ -339,12 +336,6 @@ settings! {
         details "0 means as many as fit in 256 MiB.",
         parse integer(text, 0..=i64::MAX);
 
-    says_redis: bool = false,
-        config "extended-redis-compatibility", flag "extended-redis-compatibility" "yes|no",
-        help "Report the name redis in HELLO",
-        details "Some libraries require that server name.",
-        parse boolean(text), format yes_or_no;
-
     events: Events = Events::NONE,
         config "notify-keyspace-events",
         help "The keyspace events to publish. This applies to the whole cluster, so the node stores it in a record.",
@@ -383,6 +374,13 @@ impl SettingSpec {
 }
 
 impl Settings {
+    /// Returns the policy by which this node evicts: its own, as far as those of the other members allow.
+    #[inline]
+    #[must_use]
+    pub const fn policy_in_force(&self) -> Policy {
+        self.policy.within(self.scope_of_peers)
+    }
+
     /// Returns the bytes of data at which keys are evicted or writes are refused, or 0 if there is no limit.
     #[inline]
     #[must_use]

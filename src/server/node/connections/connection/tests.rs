@@ -64,7 +64,7 @@ impl Pair {
             true
         };
         input.feed(
-            &mut Loading { connection, refusal: "ERR not in these tests", answer },
+            &mut Loading { connection, is_alone: true, refusal: "ERR not in these tests", answer },
             limits,
             workspace,
         );

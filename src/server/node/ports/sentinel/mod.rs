@@ -146,8 +146,6 @@ impl Sentinel {
         session.on_bytes(bytes, &mut self.workspace, &report, failover);
         if session.is_held {
             self.held.insert(link);
-        } else if !directory.followers_are_replicas {
-            self.watch.on_asked();
         }
         self.settle(link);
     }

@@ -1,6 +1,6 @@
 //! Formats the replies and events for one client of the sentinel port, as Redis Sentinel does.
 //!
-//! Replicas are listed only if followers report themselves as replicas on their main port, because clients check that.
+//! The followers are listed as replicas, which is also the role that they report on their main ports.
 //!
 //! When this node can't name a master, each request gets the reply that makes clients try the next sentinel: the flag
 //! `s_down` in lists, and the error IDONTKNOW for GET-MASTER-ADDR-BY-NAME, MASTER and HELLO. A null would mean that
@@ -44,15 +44,14 @@ impl Report<'_> {
         if self.watch.is_closed() { CLOSED } else { NOBODY }
     }
 
-    /// Whether a request asks for the master or the replicas during an election, while followers are replicas. This
-    /// node can't name itself then, because it would tell the client that it is a replica.
+    /// Whether a request asks for the master or the replicas during an election. This node can't name itself then,
+    /// because it would tell the client that it is a replica.
     pub(super) fn awaits_election(&self, args: Args<'_>) -> bool {
         let is = |at, name: &str| {
             args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
         };
         let questions = ["get-master-addr-by-name", "master", "masters", "replicas", "slaves"];
-        self.directory.followers_are_replicas
-            && self.watch.stands_in()
+        self.watch.stands_in()
             && is(0, "sentinel")
             && questions.into_iter().any(|question| is(1, question))
     }
@@ -205,13 +204,13 @@ impl Report<'_> {
         }
     }
 
-    /// Returns the members that are listed as replicas. That depends on this node's own `followers_are_replicas`
-    /// setting. A member is left out while the address that it advertises is unknown.
+    /// Returns the members that are listed as replicas. A member is left out while the address that it advertises is
+    /// unknown.
     fn replica_ids(&self) -> impl Iterator<Item = NodeId> {
         let is_known =
             |id| self.port(id).is_some() || self.watch.local_status.in_reach.contains(id);
         let is_replica = move |id: &NodeId| *id != self.watch.last_named() && is_known(*id);
-        self.members.ids().filter(|_| self.directory.followers_are_replicas).filter(is_replica)
+        self.members.ids().filter(is_replica)
     }
 
     fn replica_name(&self, member: NodeId) -> String {

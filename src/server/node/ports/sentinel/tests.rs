@@ -92,23 +92,27 @@ impl Fixture {
 fn a_node_stands_in_during_an_election_and_announces_only_the_leader() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.ask(ADDRESS), "db2 9000");
-    let lost = "+sdown sentinel db2 26380 @ jobs db1 9000 +sdown master jobs db2 9000";
+    let lost = "+sdown sentinel db2 26380 @ jobs db1 9000 +sdown slave db2:9000 db2 9000 @ jobs db1 9000 \
+        +sdown master jobs db2 9000";
     assert_eq!(fixture.look(None, &[2]), lost);
-    assert_eq!(fixture.ask(ADDRESS), "db1 9000");
-    assert_eq!(fixture.look(Some(2), &[2]), "+switch-master jobs db2 9000 db3 9000");
+    let replica = |name| format!("slave {name}:9000 {name} 9000 @ jobs db3 9000");
+    let [own, other] = ["db1", "db2"].map(replica);
+    let switch = format!("+switch-master jobs db2 9000 db3 9000 +slave {own} +slave {other}");
+    assert_eq!(fixture.look(Some(2), &[2]), switch);
     assert_eq!(fixture.ask(ADDRESS), "db3 9000");
     assert_eq!(fixture.look(Some(2), &[2]), "");
-    assert_eq!(fixture.look(Some(2), &[1, 2]), "-sdown sentinel db2 26380 @ jobs db3 9000");
+    let back = format!("-sdown sentinel db2 26380 @ jobs db3 9000 -sdown {other}");
+    assert_eq!(fixture.look(Some(2), &[1, 2]), back);
 }
 
 #[test]
-fn a_leader_that_is_back_is_a_switch_only_if_a_client_was_sent_elsewhere() {
+fn a_leader_that_is_back_is_no_switch_and_ends_the_wait_of_a_question() {
     let mut fixture = Fixture::new();
     fixture.look(None, &[1, 2]);
+    assert_eq!(fixture.ask(ADDRESS), "");
     assert_eq!(fixture.look(Some(1), &[1, 2]), "-sdown master jobs db2 9000");
-    fixture.look(None, &[1, 2]);
-    assert_eq!(fixture.ask(ADDRESS), "db1 9000");
-    assert_eq!(fixture.look(Some(1), &[1, 2]), "+switch-master jobs db1 9000 db2 9000");
+    assert_eq!(fixture.sentinel.poll_released(), Some(CLIENT));
+    assert_eq!(fixture.ask(""), "db2 9000");
 }
 
 #[test]
@@ -136,10 +140,8 @@ fn a_client_that_asks_like_redis_rb_is_closed_in_place_of_an_error() {
 }
 
 #[test]
-fn followers_are_listed_as_replicas_if_the_setting_says_so() {
+fn followers_are_listed_as_replicas() {
     let mut fixture = Fixture::new();
-    assert_eq!(fixture.ask("SENTINEL REPLICAS jobs\r\n"), "*0");
-    fixture.directory.followers_are_replicas = true;
     let own = "name db1:9000 ip db1 port 9000 runid flags slave role-reported slave master-link-status ok \
         master-host db2 master-port 9000 slave-priority 100 slave-repl-offset 0";
     let both = format!("{own} {}", own.replace("db1", "db3"));
@@ -173,7 +175,7 @@ fn a_long_time_without_a_leader_sends_clients_away_until_there_is_one() {
     fixture.look(Some(2), &[2]);
     assert_eq!(fixture.sentinel.next_timer(), None);
     fixture.look(None, &[2]);
-    assert_eq!(fixture.ask(ADDRESS), "db1 9000");
+    assert_eq!(fixture.ask(ADDRESS), "", "it waits for the election again");
 }
 
 #[test]

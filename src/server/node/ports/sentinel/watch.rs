@@ -1,9 +1,9 @@
 //! Decides which member clients are sent to, and which events subscribers get. The cluster port uses a `Watch` too.
 //!
-//! The leader is named as the master. While there is no leader, a node that hears from a majority names itself, because
-//! requests can wait there until the election ends. That is never announced to subscribers: each node would announce a
-//! different master, and some clients follow whichever sentinel published last. If followers are replicas, the
-//! question waits instead.
+//! The leader is named as the master. While there is no leader, a node that hears from a majority stands in for it,
+//! because requests can wait there until the election ends. The cluster port names that node, and the sentinel port
+//! lets the question wait. It is never announced to subscribers: each node would announce a different master, and some
+//! clients follow whichever sentinel published last.
 //!
 //! A node that has had no leader for too long counts as cut off. It names no master, and disconnects its clients. It
 //! does so before their requests would be refused, because clients ask a sentinel after a broken connection but not
@@ -64,9 +64,6 @@ pub(crate) struct Watch {
     pub(crate) local_status: LocalStatus,
     /// The leader that was last announced to subscribers.
     announced: Option<NodeId>,
-    /// Whether a client may have been sent to this node since the last announcement. Some clients stay until they get
-    /// `+switch-master`, and would get none if this node failed as a follower.
-    has_named_itself: bool,
     is_cut_off: bool,
     /// When clients are disconnected next, or `None` while there is a leader.
     due: Option<Instant>,
@@ -94,7 +91,6 @@ impl Watch {
             interval: timing.silence,
             local_status: LocalStatus::default(),
             announced: None,
-            has_named_itself: false,
             is_cut_off: false,
             due: None,
             heartbeat: timing.heartbeat,
@@ -174,19 +170,13 @@ impl Watch {
 
     fn on_leader(&mut self, to: NodeId) -> Event {
         self.is_cut_off = false;
-        let stood_in = std::mem::take(&mut self.has_named_itself) && to != self.me;
         match self.announced.replace(to) {
             Some(from) if from != to => Event::Switch { from, to },
-            Some(member) if !stood_in => Event::Leader { member, is_up: true },
+            Some(member) => Event::Leader { member, is_up: true },
             // The first leader after this node starts is announced too, because a subscriber may still use a master
             // from before the start.
-            Some(_) | None => Event::Switch { from: self.me, to },
+            None => Event::Switch { from: self.me, to },
         }
-    }
-
-    /// Records that a client may have been given the master's address, which matters if this node has named itself.
-    pub(super) fn on_asked(&mut self) {
-        self.has_named_itself |= self.local_status.leader.is_none() && self.named().is_some();
     }
 
     /// Returns whether clients are to be disconnected now. That does not happen while the node is starting, when its

@@ -50,8 +50,13 @@ impl Server for Talk {
                 reply.simple("PONG");
                 true
             };
-            return Loading { connection: &mut self.connection, refusal: "", answer }
-                .execute(args, style);
+            return Loading {
+                connection: &mut self.connection,
+                is_alone: true,
+                refusal: "",
+                answer,
+            }
+            .execute(args, style);
         };
         let key = String::from_utf8_lossy(key);
         let (text, mut written) = (format!("{} {key}", self.asked.len()), OutBuf::new());
