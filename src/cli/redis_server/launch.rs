@@ -1,7 +1,11 @@
 //! What `redis-server` does while its node starts: the pid file, the import, the dumps and the "ready" line.
 
-use std::{path::Path, process};
+use std::{
+    path::{Path, PathBuf},
+    process,
+};
 
+use backups::NodeArchive;
 use base::record::Version;
 use data::command::eviction::Policy;
 use node::Dumped;
@@ -36,8 +40,9 @@ pub(super) struct Launch {
     input: Input,
     plan: Translation,
     capacity: Capacity,
-    /// Whether an empty node gets its data from a cluster or an archive.
+    /// Whether an empty node gets its data from a cluster.
     is_filled_otherwise: bool,
+    archive: Option<PathBuf>,
     /// The kind of file that this start has imported.
     imported: Option<Kind>,
     has_damaged_snapshot: bool,
@@ -51,7 +56,7 @@ impl Launch {
         storage: Option<Storage>,
         loaded: &LoadedSettings,
     ) -> Self {
-        let sources = ["join", "peers", "restore-if-empty", "standby-of"];
+        let sources = ["join", "peers", "standby-of"];
         let transport = match (loaded.is_set("listen"), loaded.is_set("tls-only")) {
             (false, _) => "unix",
             (true, false) => "tcp",
@@ -68,6 +73,7 @@ impl Launch {
             input,
             plan,
             is_filled_otherwise: sources.iter().any(|name| loaded.is_set(name)),
+            archive: loaded.flags.node.data(loaded.flags.node.port).archive,
             imported: None,
             has_damaged_snapshot: false,
             logs_to_file: loaded.is_set("log-file"),
@@ -95,8 +101,16 @@ impl Launch {
             )));
         } else if !has_data(data) && self.is_filled_otherwise {
             return Err(Failure::Refused(format!(
-                "{name} can't be imported with peers, join, standby-of or restore-if-empty, because the cluster may \
-                 have newer data. Move it away, or start this node alone and let the others join it"
+                "{name} can't be imported with peers, join or standby-of, because the cluster may have newer data. \
+                 Move it away, or start this node alone and let the others join it"
+            )));
+        } else if let Some(archive) = self.archive.as_ref().filter(|_| !has_data(data))
+            && !NodeArchive::is_empty(archive)?
+        {
+            return Err(Failure::Refused(format!(
+                "{name} can't be imported, because the archive {} has data, which may be newer. To restore the \
+                 archive, move the file away. To import the file, give an empty archive",
+                archive.display()
             )));
         }
         import::into_directory(files, &source.path, &self.capacity, data)?;

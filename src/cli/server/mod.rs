@@ -237,7 +237,7 @@ fn archive_reader(
         s3::Address::parse(root).map_err(|why| Failure::Usage(format!("--archive: {why}")))?;
     }
     let may_found = node.join.is_empty() || node.discovers();
-    let may_restore = node.restore_if_empty && may_found && !options.disaster_start;
+    let may_restore = may_found && !options.disaster_start;
     let is_standby = standby.source()?.is_some();
     let founder = may_restore.then(|| Founder {
         data: options.path.clone(),
@@ -245,13 +245,7 @@ fn archive_reader(
         is_standby,
         tls: access.tls.clone(),
     });
-    match &options.archive {
-        Some(path) => Ok(Some(Arc::new(NodeArchive::new(path.clone(), founder)))),
-        None if node.restore_if_empty => {
-            Err(Failure::refused("--restore-if-empty needs --archive"))
-        }
-        None => Ok(None),
-    }
+    Ok(options.archive.clone().map(|path| Arc::new(NodeArchive::new(path, founder)) as _))
 }
 
 fn print_progress(Recovering { progress, took }: Recovering) {

@@ -8,11 +8,10 @@ use base::{
     members::MemberAddress,
     time::Millis,
 };
-use clap::{ArgAction, Args, ValueEnum};
+use clap::{Args, ValueEnum};
 use data::messages::Events;
 use os::{DataOptions, SpillSettings, config::Fsync};
 
-use crate::cli::config_file::switch_value;
 
 #[derive(Debug, Args)]
 pub(crate) struct NodeFlags {
@@ -46,7 +45,8 @@ pub(crate) struct NodeFlags {
     /// Copy the history here, or to s3://BUCKET/PREFIX [default: none]
     ///
     /// The directory must exist. The node keeps a copy of its log and checkpoints in a subfolder, about a second behind
-    /// and for as long as --keep-history says. S3 needs the usual AWS_* variables, and goes by --keep-archive.
+    /// and for as long as --keep-history says. S3 needs the usual AWS_* variables, and goes by --keep-archive. If all
+    /// nodes are empty, they restore the archive; to begin empty, give another directory or prefix.
     #[arg(long, value_name = "DIR")]
     archive: Option<PathBuf>,
 
@@ -56,15 +56,6 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "DURATION", default_value = "1s")]
     #[arg(value_parser = |text: &str| duration::count(text, Unit::SECOND, 1..=ARCHIVE_INTERVAL_S_MAX))]
     archive_interval: u64,
-
-    /// Recover from the archive if all nodes are empty
-    ///
-    /// Set it on all nodes. A new cluster then waits until the archive can be read. With --like-redis and an archive
-    /// it is on, unless you give --restore-if-empty=no.
-    #[arg(long, value_name = "no", action = ArgAction::Set, num_args = 0..=1, require_equals = true)]
-    #[arg(default_value_t = false, default_missing_value = "true", value_parser = switch_value)]
-    #[arg(hide_default_value = true)]
-    pub(crate) restore_if_empty: bool,
 
     /// Sync to disk: always or everysec
     ///

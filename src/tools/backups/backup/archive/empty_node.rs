@@ -2,7 +2,7 @@
 //!
 //! A member restores only when every other member has said that it has no data: one that does not answer may have all
 //! of it. The first member says so only after it has decided, so normally it alone restores, and the others get its
-//! data. If it starts empty, as it does without the setting, the others decide for themselves. Any member whose archive
+//! data. If it starts empty, as it does without an archive, the others decide for themselves. Any member whose archive
 //! lacks most members' copies holds the others up.
 
 use std::{
@@ -36,7 +36,7 @@ const RESTORE_BY_HAND: &str =
 #[derive(Debug)]
 pub struct NodeArchive {
     path: PathBuf,
-    /// `None` without `--restore-if-empty`.
+    /// `None` if the node can't form a cluster, as when it joins one.
     founder: Option<Founder>,
     owners: Arc<OnceLock<Owners>>,
 }
@@ -54,6 +54,14 @@ pub struct Founder {
 impl NodeArchive {
     pub fn new(path: PathBuf, founder: Option<Founder>) -> Self {
         Self { path, founder, owners: Arc::default() }
+    }
+
+    /// Whether the archive at `path` has nothing to restore. Fails if a part of it can't be read.
+    pub fn is_empty(path: &Path) -> Result<bool, Failure> {
+        let archive = Archive::open(path)?;
+        archive.check_readable()?;
+        let is_empty = archive.clusters.iter().all(Cluster::is_blank);
+        archive.check_store().map(|()| is_empty)
     }
 }
 
