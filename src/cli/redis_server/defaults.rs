@@ -52,7 +52,7 @@ pub(super) fn complete(
     for (applies, name, value) in [
         (true, "data", &*data.to_string_lossy()),
         (!listen.is_empty(), "listen", &listen.join(",")),
-        (keeps_nothing || (is_alone && !accepts_nodes), "fsync", "everysec"),
+        (keeps_nothing, "fsync", "everysec"),
         (is_alone && has_new_port, "advertise", &own),
         (keeps_nothing, "keep-history", "0"),
         (plan.daemonizes, "log-file", "/dev/null"),
