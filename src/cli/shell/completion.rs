@@ -129,8 +129,7 @@ pub(super) fn is_secret(line: &str) -> bool {
     let words: Vec<String> = words.skip_while(|word| word.ends_with('>')).collect();
     let says = |word: &str| words.iter().any(|other| other == word);
     match words.first().map(String::as_str) {
-        Some("auth") => true,
-        Some("hello") => says("auth"),
+        _ if says("auth") || says("auth2") => true,
         Some("acl") => says("setuser"),
         Some("config") => says("set"),
         Some("connect" | "members") if line.contains('@') => true,
@@ -193,13 +192,16 @@ mod tests {
             "\"auth\" p",
             "localhost:9000> AUTH p",
             "HELLO 3 AUTH u p",
+            "MIGRATE db2 6379 k 0 1000 AUTH p",
+            "migrate db2 6379 '' 0 1000 auth2 u p keys k",
+            "3 AUTH p",
             "config set requirepass x",
             "acl setuser ann >pw",
             "connect redis://:pw@db1",
         ] {
             assert!(is_secret(line), "{line}");
         }
-        for line in ["GET auth", "HELLO 3", "CONFIG GET save", ""] {
+        for line in ["GET author", "HELLO 3", "CONFIG GET save", ""] {
             assert!(!is_secret(line), "{line}");
         }
     }

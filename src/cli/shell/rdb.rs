@@ -1,22 +1,25 @@
 //! `--rdb`: asks the server for a snapshot, as a replica does, and writes it to a file or to stdout.
 //!
-//! A file is replaced only by a complete snapshot, so a failed run leaves the last backup as it was.
+//! A file is replaced only by a complete snapshot, so a failed run leaves the last backup as it was. Like a backup, the
+//! file can be read only by its owner.
 
 use std::{
     fs::{File, Permissions},
     io::{self, BufRead, Write as _},
-    os::{fd::AsFd as _, unix::fs::PermissionsExt as _},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
 use client::{Framing, MARK_SIZE, Value};
+use os::PRIVATE_FILE_MODE;
 use tempfile::TempPath;
-use tool::{Failure, files::STDIO, output::escape_controls};
+use tool::{
+    Failure,
+    files::{STDIO, private_stdout},
+    output::escape_controls,
+};
 
 use super::{command::connect, session::Session};
-
-/// The mode of a new file before the umask, as with redis-cli. Backup jobs often read it as another user.
-const FILE_MODE: u32 = 0o644;
 
 pub(super) fn run(session: &mut Session, path: &Path) -> Result<(), Failure> {
     let name = escape_controls(path.display());
@@ -99,22 +102,16 @@ struct Output {
 impl Output {
     fn create(path: &Path) -> io::Result<Self> {
         if path == Path::new(STDIO) {
-            return Ok(Self {
-                file: io::stdout().as_fd().try_clone_to_owned()?.into(),
-                names: None,
-            });
+            return Ok(Self { file: private_stdout()?, names: None });
         }
-        let existing = path.metadata().ok();
-        if existing.as_ref().is_some_and(|metadata| !metadata.is_file()) {
+        if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
             return Ok(Self { file: File::create(path)?, names: None });
         }
         // A symbolic link stays, and the file that it names is replaced.
         let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
-        let mode =
-            existing.map_or_else(|| Permissions::from_mode(FILE_MODE), |it| it.permissions());
         let (file, temporary) = tempfile::Builder::new()
             .prefix(".quorate-rdb-")
-            .permissions(mode)
+            .permissions(Permissions::from_mode(PRIVATE_FILE_MODE))
             .tempfile_in(path.parent().unwrap_or(&path))?
             .into_parts();
         Ok(Self { file, names: Some((temporary, path)) })

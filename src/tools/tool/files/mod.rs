@@ -6,4 +6,4 @@ mod output;
 
 pub use input::{InputFile, STDIO};
 pub use object::S3Object;
-pub use output::OutputFile;
+pub use output::{OutputFile, private_stdout};

@@ -51,12 +51,7 @@ impl OutputFile {
                 let text = "standard output is a terminal; redirect it, or name a file";
                 return Err(Failure::Refused(text.to_owned()));
             }
-            let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-            if file.metadata()?.is_file()
-                && let Err(error) = file.set_permissions(Permissions::from_mode(PRIVATE_FILE_MODE))
-            {
-                warn(format_args!("can't make the output readable for its owner only: {error}"));
-            }
+            let file = private_stdout()?;
             let name = "standard output".to_owned();
             return Ok(Self {
                 file,
@@ -125,6 +120,17 @@ impl OutputFile {
         named.map_err(|error| refusal(&self.name, &error))?;
         Ok(File::open(&self.folder)?.sync_all()?)
     }
+}
+
+/// Returns standard output. If that is a regular file, only its owner may read it from now on.
+pub fn private_stdout() -> io::Result<File> {
+    let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    if file.metadata()?.is_file()
+        && let Err(error) = file.set_permissions(Permissions::from_mode(PRIVATE_FILE_MODE))
+    {
+        warn(format_args!("can't make the output readable for its owner only: {error}"));
+    }
+    Ok(file)
 }
 
 fn refusal(name: &str, error: &io::Error) -> Failure {
