@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use backups::{Backup, Before};
 use base::record::Db;
-use clap::{Args, ValueEnum};
+use clap::Args;
 use tool::Failure;
 
 use super::login::CommonFlags;
@@ -61,12 +61,12 @@ pub(crate) struct BackupFlags {
     #[arg(long, value_name = "HOST:PORT,...")]
     from: Option<String>,
 
-    /// Copy only these databases; 0 is all strong ones [default: all]
+    /// Copy only these levels: strong, quorum, eventual [default: all]
     ///
-    /// 1 is the weaker database quorum, and 2 is eventual, which needs all nodes unless it is empty at a majority. In
-    /// these two, each key is saved at its own moment. The flag needs a running cluster.
-    #[arg(long, value_enum, value_name = "DB,...", value_delimiter = ',')]
-    db: Vec<DbFlag>,
+    /// strong is databases 0 to 15. eventual needs all nodes, unless it is empty at a majority. At quorum and eventual,
+    /// each key is saved at its own moment. The flag needs a running cluster.
+    #[arg(long, value_name = "LEVEL,...", value_delimiter = ',', value_parser = level)]
+    db: Vec<Db>,
 
     /// Copy the keys as they were before this time or position
     #[arg(long, value_name = "TIME", value_parser = Before::parse, conflicts_with = "db")]
@@ -103,7 +103,7 @@ impl BackupFlags {
             dir,
             file: self.file,
             from,
-            db: DbFlag::wanted(&self.db),
+            db: wanted_levels(&self.db),
             before: self.before,
             with_users: self.with_users,
             accept_loss: self.accept_loss,
@@ -115,29 +115,18 @@ impl BackupFlags {
     }
 }
 
-/// [`Db`] as the value of a flag. 0 stands for all strong databases.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum DbFlag {
-    #[value(name = "0", alias = "strong")]
-    Strong,
-    #[value(name = "1", alias = "quorum")]
-    Quorum,
-    #[value(name = "2", alias = "eventual")]
-    Eventual,
+/// Parses a value of `--db`. [`Db::STRONG`] stands for all strong databases.
+pub(crate) fn level(word: &str) -> Result<Db, &'static str> {
+    Db::ALL.into_iter().find(|db| db.name() == word).ok_or_else(|| match word.parse::<u64>() {
+        Ok(_) => {
+            "--db takes no numbers since version 0.5.0. Write strong for 0, quorum for 1, and eventual for 2. strong \
+             is databases 0 to 15; to restore some of those, use --only-db"
+        }
+        Err(_) => "it must be strong, quorum or eventual",
+    })
 }
 
-impl DbFlag {
-    /// Returns the databases that these flags name, or all if there are none.
-    pub(crate) fn wanted(flags: &[Self]) -> Vec<Db> {
-        let named = |db: &Db| flags.is_empty() || flags.iter().any(|flag| flag.db() == *db);
-        Db::ALL.into_iter().filter(named).collect()
-    }
-
-    const fn db(self) -> Db {
-        match self {
-            Self::Strong => Db::STRONG,
-            Self::Quorum => Db::QUORUM,
-            Self::Eventual => Db::EVENTUAL,
-        }
-    }
+/// Returns the levels that `--db` names, or all without that flag.
+pub(crate) fn wanted_levels(named: &[Db]) -> Vec<Db> {
+    Db::ALL.into_iter().filter(|db| named.is_empty() || named.contains(db)).collect()
 }

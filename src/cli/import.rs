@@ -20,9 +20,10 @@ Examples:
   redis-cli -h db1 --rdb - | quorate import -       import a snapshot of a server
 
 Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and
-replace keys of the same name. Unsupported keys are left out and listed. Databases keep their
-numbers unless --db or the URL chooses. A file is checked to its end before the first key is
-written. Function libraries are imported too, and replace those of the same name.
+replace keys of the same name. Databases keep their numbers unless --db or the URL chooses. A file
+is checked to its end before the first key is written. Function libraries are imported too, and
+replace those of the same name. What can't be imported is listed, and the exit code is 1 unless a
+flag excludes it.
 
 Keys that the cluster already has and the source lacks stay, with a warning. --replace-all first
 deletes all keys of the databases that are imported into.
@@ -54,7 +55,7 @@ pub(crate) struct ImportFlags {
     #[arg(long, value_name = "HOST:PORT,...")]
     to: Option<String>,
 
-    /// Import these Redis databases [default: all strong here]
+    /// Import these Redis databases [default: all]
     ///
     /// Each goes into database TO (0 to 15), or else that of --to, or else 0. If the source URL names a database, that
     /// is the default.
@@ -71,7 +72,7 @@ pub(crate) struct ImportFlags {
     /// Only read the source and report; no cluster is needed
     ///
     /// For a server, it also reports users, settings, functions, modules, and the commands in use that quorate lacks.
-    /// With --to, it asks the cluster whether databases 1 and 2 are strong. Otherwise it assumes that they are not.
+    /// The exit code is 1 if the import would leave something out.
     #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
     dry_run: bool,
 
@@ -111,9 +112,9 @@ pub(crate) struct ImportFlags {
     #[command(flatten)]
     resume: ResumeFlags,
 
-    /// Fail if keys, libraries or users are left out
+    /// Also fail if users are left out, or something may be missing
     ///
-    /// The rest is still imported. Expired keys don't count, nor does what a flag excludes.
+    /// The rest is still imported.
     #[arg(long, conflicts_with = "skip_unsupported")]
     strict: bool,
 
@@ -163,10 +164,10 @@ struct FollowFlags {
     #[arg(long, conflicts_with_all = ["allow_stale", "left_out", "resume", "resume_file"])]
     follow: bool,
 
-    /// With --follow, leave out unsupported keys and commands
+    /// Leave out unsupported keys, indexes and commands
     ///
-    /// Without this flag, the first of them stops the import.
-    #[arg(long, requires = "follow")]
+    /// Without this flag, they make the exit code 1, and the first of them stops --follow.
+    #[arg(long, conflicts_with = "cut_over")]
     skip_unsupported: bool,
 }
 
@@ -194,12 +195,18 @@ struct CutOverFlags {
     /// the --db of --follow.
     #[arg(long, requires = "cut_over")]
     stop_all_databases: bool,
+
+    /// Cut over although a quorate source has keys at the levels
+    ///
+    /// The keys of the levels quorum and eventual are not followed, so they stay at the source.
+    #[arg(long, requires = "cut_over")]
+    skip_levels: bool,
 }
 
 impl CutOverFlags {
     fn options(self) -> Option<CutOverOptions> {
-        let Self { cut_over, max_pause, stop_all_databases } = self;
-        cut_over.then_some(CutOverOptions { max_pause, stop_all_databases })
+        let Self { cut_over, max_pause, stop_all_databases, skip_levels } = self;
+        cut_over.then_some(CutOverOptions { max_pause, stop_all_databases, skip_levels })
     }
 }
 

@@ -7,9 +7,9 @@ use clap::ValueEnum;
 pub(crate) enum Level {
     /// Linearizable: database 0
     Strong,
-    /// A majority, the newest version wins: by default database 1
+    /// A majority, the newest version wins: database 1001
     Quorum,
-    /// One node, the newest version wins: by default database 2
+    /// One node, the newest version wins: database 1002
     Eventual,
 }
 

@@ -3,12 +3,15 @@
 use std::{ffi::OsString, path::PathBuf};
 
 use backups::{Before, Restore, Selection};
-use base::{members::ClusterIdentity, shards::ShardId};
+use base::{members::ClusterIdentity, record::Db, shards::ShardId};
 use clap::{ArgGroup, Args};
 use client::loader::{Destination, Resume};
 use tool::Failure;
 
-use super::{backup::DbFlag, login::CommonFlags};
+use super::{
+    backup::{level, wanted_levels},
+    login::CommonFlags,
+};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -39,7 +42,7 @@ same name. Deleted and expired keys are left out. If the URL names a database ot
 go there; a backup with keys in several databases then needs --only-db. Function libraries
 replace those of the same name. With --missing-only, a key that exists stays as it is, even if a
 client creates it during the restore. Users change only with --with-users or --only-users, and
-users that the backup lacks stay.
+users that the backup lacks stay. The cluster's versions are raised above those of the backup.
 The default --timeout is 60 seconds, and 5 to connect.
 
 With --rdb, the file gets the oldest RDB version that holds the data. Redis 7.0 and Valkey load
@@ -152,12 +155,12 @@ impl RestoreFlags {
 
 #[derive(Debug, Args)]
 struct SelectionFlags {
-    /// Restore only these; 0 is all strong databases [default: all]
+    /// Restore only these levels: strong, quorum, eventual [default: all]
     ///
-    /// 1 is the weaker database quorum, and 2 is eventual. The flag needs --to or --rdb.
-    #[arg(long, value_enum, value_name = "DB,...", value_delimiter = ',')]
+    /// strong is databases 0 to 15. The flag needs --to or --rdb.
+    #[arg(long, value_name = "LEVEL,...", value_delimiter = ',', value_parser = level)]
     #[arg(conflicts_with_all = ["data", "only_users"])]
-    db: Vec<DbFlag>,
+    db: Vec<Db>,
 
     /// Restore only these databases, each into database TO
     ///
@@ -190,7 +193,7 @@ struct SelectionFlags {
     /// Leave out the function libraries
     ///
     /// This flag needs --to or --rdb. Libraries are also left out with --only-db, --match or
-    /// --into-db, and with a --db that lacks 0.
+    /// --into-db, and with a --db that lacks strong.
     #[arg(long, conflicts_with = "data")]
     skip_functions: bool,
 }
@@ -198,7 +201,7 @@ struct SelectionFlags {
 impl SelectionFlags {
     fn options(self) -> Selection {
         Selection {
-            db: DbFlag::wanted(&self.db),
+            db: wanted_levels(&self.db),
             only_db: self.only_db,
             patterns: self.patterns,
             excluded: self.excluded,
@@ -233,13 +236,13 @@ pub(super) fn cluster(text: &str) -> Result<ClusterIdentity, &'static str> {
 }
 
 fn database(word: &str) -> Result<Destination, &'static str> {
-    Destination::parse(word).ok_or("it must be a database from 0 to 15")
+    Destination::parse(word).ok_or("it must be a database from 0 to 15, quorum or eventual")
 }
 
 fn mapping(text: &str) -> Result<(Destination, Option<Destination>), &'static str> {
     let parse = |word| {
         Destination::parse(word).ok_or(
-            "it must be a database from 0 to 15, optionally with = and a destination, like 0=5",
+            "it must be a database from 0 to 15, quorum or eventual, optionally with = and a destination, like 0=5",
         )
     };
     match text.split_once('=') {

@@ -44,6 +44,12 @@ pub(super) struct PromoteFlags {
     #[arg(long)]
     detach: bool,
 
+    /// Switch although the source has keys at the levels quorum or eventual
+    ///
+    /// A standby does not copy these keys, so they stay at the source.
+    #[arg(long)]
+    skip_levels: bool,
+
     /// Give up if the standby takes this long for the last writes
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = durations::positive_seconds)]
     max_pause: Duration,
@@ -54,10 +60,10 @@ pub(super) struct PromoteFlags {
 
 impl PromoteFlags {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let (&Self { force, detach, max_pause, .. }, json) = (&self, self.common.json);
+        let (&Self { force, detach, skip_levels, max_pause, .. }, json) = (&self, self.common.json);
         let (nodes, login) = self.common.login.nodes(self.nodes.as_slice())?;
         let source_login = self.common.source_options_or(&login)?;
-        Promote { nodes, force, detach, max_pause, json, login, source_login }.run()
+        Promote { nodes, force, detach, skip_levels, max_pause, json, login, source_login }.run()
     }
 }
 

@@ -9,7 +9,9 @@ use std::{
 };
 
 use base::record::{Db, NodeId, Record, VALUE_SIZE_MAX, Version};
+use data::store::strong::{Change, StrongDb};
 use log::Entry;
+use node::backup::BackupWriter;
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -37,13 +39,17 @@ pub(super) fn path(nodes: &Nodes, name: &str) -> String {
     nodes.data.path().join(name).display().to_string()
 }
 
-/// Returns all strings that clients can see.
+/// Returns all strings that clients can see, with those of the levels as databases 1001 and 1002.
 pub(super) fn visible_strings(nodes: &Nodes) -> Strings {
     let mut visible_strings = Strings::new();
-    for db in 0..16 {
-        let client =
-            redis::Client::open(format!("redis://{}/{db}", address(nodes))).expect("a URL");
-        let connection = &mut client.get_connection().expect("a node");
+    let client = redis::Client::open(format!("redis://{}", address(nodes))).expect("a URL");
+    let connection = &mut client.get_connection().expect("a node");
+    let levels = [(1001, "quorum".to_owned()), (1002, "eventual".to_owned())];
+    // A cluster from an old directory or backup may keep the numbers 1 and 2 closed.
+    let is_closed = nodes.client(0).info("strong").contains("strong_databases:default");
+    let numbers = (0..16).filter(|db: &u64| !is_closed || ![1, 2].contains(db));
+    for (db, name) in numbers.map(|db| (db, db.to_string())).chain(levels) {
+        redis::cmd("SELECT").arg(name).query::<()>(connection).expect("a database");
         for key in redis::cmd("KEYS").arg("*").query::<Vec<Vec<u8>>>(connection).expect("keys") {
             if redis::cmd("TYPE").arg(&key).query::<String>(connection).expect("a type") != "string"
             {
@@ -61,8 +67,8 @@ pub(super) fn visible_strings(nodes: &Nodes) -> Strings {
 #[test]
 fn each_format_is_restored_in_both_ways() {
     for (format, keys, all) in [
-        (1, [11, 0, 1], all_strings(2)),
-        (2, [11, 0, 1], all_strings(2)),
+        (1, [11, 0, 1], all_strings(1002)),
+        (2, [11, 0, 1], all_strings(1002)),
         (3, [7, 1, 1], changed_strings()),
     ] {
         let file = fixture(&format!("backup/format-{format}"));
@@ -112,7 +118,7 @@ fn all_databases_are_copied_and_restored() {
     assert_eq!(told["strong_keys"], json!([4, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2]));
     let shown = run(&["verify", &cluster]).stdout;
     assert!(
-        shown.contains("database 2  1 key\ndatabase 3  1 key\ndatabase 15 2 keys\n"),
+        shown.contains("database 15 2 keys\nquorum      1 key\neventual    1 key\n"),
         "{shown}"
     );
     wait_until("the last commit on the disk", || {
@@ -123,17 +129,18 @@ fn all_databases_are_copied_and_restored() {
     [&cluster, &one].iter().for_each(|file| expect_restored(file, &changed_strings()));
 
     let (other, mut strong) = (Nodes::start(1), changed_strings());
-    strong.retain(|(db, _), _| ![1, 2].contains(db));
-    run(&["backup", "--from", &address(&nodes), &part, "--db", "0"]);
+    strong.retain(|(db, _), _| *db < 16);
+    run(&["backup", "--from", &address(&nodes), &part, "--db", "strong"]);
     assert_eq!(json_of(&["verify", &part])["keys"], json!([7, 0, 0]));
-    run(&["restore", &cluster, "--to", &address(&other), "--db", "0"]);
+    run(&["restore", &cluster, "--to", &address(&other), "--db", "strong"]);
     assert_eq!(visible_strings(&other), strong);
 }
 
 /// The directory is backed up before its node has started, after the start, and after a checkpoint.
 #[test]
 fn a_restored_directory_is_copied() {
-    for (format, key, mut all) in [(2, "plain", all_strings(2)), (3, "kept", changed_strings())] {
+    for (format, key, mut all) in [(2, "plain", all_strings(1002)), (3, "kept", changed_strings())]
+    {
         let (mut nodes, saved) =
             (Nodes::prepare(1, &[]), fixture(&format!("backup/format-{format}")));
         let directory = nodes.directory(0).display().to_string();
@@ -175,11 +182,9 @@ fn values_of_the_largest_size_are_copied_and_restored() {
     [&cluster, &one].iter().for_each(|file| expect_restored(file, &all));
 }
 
-/// The quorum and eventual databases are then selected by name, and may have the same keys as databases 1 and 2.
 #[test]
-fn the_numbers_1_and_2_may_be_strong() {
-    let flags = ["--strong-databases", "all"];
-    let from = Nodes::start_with(1, &flags);
+fn the_levels_are_kept_apart_from_databases_1_and_2() {
+    let from = Nodes::start(1);
     let databases = ["1", "quorum", "eventual"];
     let in_each = |nodes: &Nodes, command: &str| {
         let mut client = nodes.client(0);
@@ -193,16 +198,118 @@ fn the_numbers_1_and_2_may_be_strong() {
     run(&["backup", "--from", &address(&from), &cluster]);
     run(&["backup", &from.directory(0).display().to_string(), &one]);
     for file in [&cluster, &one] {
-        let (mut new, running) = (Nodes::prepare(1, &flags), Nodes::start_with(1, &flags));
-        let told = run(&["restore", file, "--data", &new.directory(0).display().to_string()]);
-        assert!(told.stdout.contains("--strong-databases auto"), "{}", told.stdout);
+        let (mut new, running) = (Nodes::prepare(1, &[]), Nodes::start(1));
+        run(&["restore", file, "--data", &new.directory(0).display().to_string()]);
         new.start_all();
-        run(&["restore", file, "--to", &address(&running)]);
+        assert_eq!(run(&["restore", file, "--to", &address(&running)]).stderr, "");
         assert_eq!([in_each(&new, "GET k"), in_each(&running, "GET k")], [databases; 2]);
     }
     let plain = Nodes::start(1);
-    run(&["restore", &cluster, "--to", &address(&plain), "--db", "0"]);
+    run(&["restore", &cluster, "--to", &address(&plain), "--db", "strong"]);
     assert_eq!(visible_strings(&plain), [((1, b"k".to_vec()), (b"1".to_vec(), None))].into());
+}
+
+/// In the cluster of this backup, the numbers 1 and 2 selected the levels.
+#[test]
+fn an_old_backup_keeps_its_levels_and_the_printed_flags_copy_them() {
+    let (nodes, file) = (Nodes::start(1), fixture("backup/format-3"));
+    let restore = ["restore", &file, "--to", &address(&nodes)];
+    let refused = quorate(&[&restore[..], &["--only-db", "1"]].concat());
+    expect_refusal(&refused, 2, &["no keys in database 1", "quorum, eventual"]);
+    let warning = run(&restore).stderr;
+    let mut all = changed_strings();
+    assert_eq!(visible_strings(&nodes), all);
+
+    let flags = warning.split_once("once more with ").expect("the flags").1.trim();
+    assert_eq!(flags, "--only-db quorum=1 --only-db eventual=2");
+    run(&Vec::from_iter(restore.into_iter().chain(flags.split(' '))));
+    run(&[&restore[..], &["--only-db", "1002=9"]].concat());
+    for (db, key, value) in [(1, "one", "1"), (2, "two", "2"), (9, "two", "2")] {
+        all.insert((db, key.into()), (value.into(), None));
+    }
+    assert_eq!(visible_strings(&nodes), all);
+}
+
+/// Writes a backup whose only key has a version that no new cluster has, and returns that version.
+fn write_backup_with_high_version(file: &str) -> String {
+    let (version, mut parts) = (Version::from_bits(1 << 124), Vec::new());
+    let mut write = |part: &[u8]| {
+        parts.push(part.to_vec());
+        io::Result::Ok(())
+    };
+    let mut writer = BackupWriter::begin(version, &mut write).expect("memory");
+    let (db, key, value) = (Db::STRONG, b"lock", Some(&b"alice"[..]));
+    let record = Record { db, key, version, expires_at_ms: None, value, is_collection: false };
+    writer.push(Change::Put { db: StrongDb::FIRST, record }, &mut write).expect("memory");
+    writer.finish(write).expect("memory");
+    fs::write(file, write_backup(strong(&parts))).expect("a place for tests");
+    format!("{:032x}", version.to_bits())
+}
+
+/// Writes keys to all shards, and returns the lowest of their versions.
+fn lowest_new_version(nodes: &Nodes) -> String {
+    let mut client = nodes.client(0);
+    let version = |number| {
+        client.wait_for(&format!("SET new{number} v"), "OK");
+        client.ask(&format!("VERSION new{number}"))
+    };
+    (0..20).map(version).min().expect("there are keys")
+}
+
+#[test]
+fn no_fencing_token_falls_after_a_restore_or_an_import() {
+    let [mut first, _second] = sharded(&[]);
+    let file = path(&first, "backup");
+    let old = write_backup_with_high_version(&file);
+    run(&["restore", &file, "--to", &address(&first), "--dry-run"]);
+    assert!(lowest_new_version(&first) < old);
+    run(&["restore", &file, "--to", &address(&first)]);
+    assert!(first.client(0).ask("VERSION lock") > old && lowest_new_version(&first) > old);
+    first.kill(0);
+    first.restart(0);
+    let token = lowest_new_version(&first);
+    assert!(token > old);
+
+    let next = Nodes::start(1);
+    run(&["import", &address(&first), "--to", &address(&next)]);
+    assert!(lowest_new_version(&next) > token);
+}
+
+#[test]
+fn a_user_who_may_not_raise_the_versions_fails_only_if_they_are_lower() {
+    let nodes = Nodes::start(1);
+    let [foreign, own] = ["foreign", "own"].map(|name| path(&nodes, name));
+    write_backup_with_high_version(&foreign);
+    assert_eq!(nodes.client(0).ask("ACL SETUSER mover on >word ~* +@read +@write"), "OK");
+    let to = format!("redis://mover:word@{}", address(&nodes));
+    let refused = quorate(&["restore", &foreign, "--to", &to]);
+    expect_refusal(&refused, 1, &["fencing tokens may fall", "+follow|apply"]);
+    assert_eq!(nodes.client(0).ask("GET lock"), "alice");
+    run(&["backup", "--from", &address(&nodes), &own]);
+    run(&["restore", &own, "--to", &to]);
+}
+
+#[test]
+fn an_open_cluster_applies_no_batch_but_one_that_raises_its_versions() {
+    let nodes = Nodes::start(1);
+    let client = redis::Client::open(format!("redis://{}", address(&nodes))).expect("a URL");
+    let connection = &mut client.get_connection().expect("a node");
+    let (raise, set) = (["FOLLOW", "RAISE", "1"], ["SET", "k", "v"]);
+    for (requests, code) in [
+        (&[raise][..], None),
+        (&[set], Some("NOTFOLLOWING")),
+        (&[raise, set], Some("NOTFOLLOWING")),
+        (&[], Some("NOTFOLLOWING")),
+        (&[["FOLLOW", "RAISE", "high"]], Some("ERR")),
+    ] {
+        let mut batch = Vec::new();
+        requests.iter().for_each(|request| client::append_request(request, &mut batch));
+        let mut apply = redis::cmd("FOLLOW");
+        let reply =
+            apply.arg(&["APPLY", "0", "versions", "", ""]).arg(batch).query::<()>(connection);
+        assert_eq!(reply.as_ref().err().and_then(redis::RedisError::code), code, "{requests:?}");
+    }
+    assert_eq!(nodes.client(0).ask("DBSIZE"), "0");
 }
 
 /// The data spans several ranges of slots.
@@ -230,7 +337,7 @@ fn a_flush_during_a_backup_covers_the_records_before_it() {
     fs::write(&file, write_backup([record(b"old", b"", 1), record(b"new", b"", 3), flush]))
         .unwrap();
     assert_eq!(json_of(&["restore", &file, "--to", &address(&nodes)])["deleted"], 1);
-    assert_eq!(visible_strings(&nodes).into_keys().collect::<Vec<_>>(), [(1, b"new".to_vec())]);
+    assert_eq!(visible_strings(&nodes).into_keys().collect::<Vec<_>>(), [(1001, b"new".to_vec())]);
 }
 
 fn listen() -> (TcpListener, String) {
@@ -281,7 +388,7 @@ fn backup_with_mock(others: &[&str], replies: Vec<Vec<u8>>, file: &str) -> Outco
     let (listener, from) = listen();
     thread::scope(|scope| {
         scope.spawn(|| mock_node(&listener, &[&[from.as_str()], others].concat(), replies));
-        quorate(&["backup", "--from", &from, file, "--db", "0"])
+        quorate(&["backup", "--from", &from, file, "--db", "strong"])
     })
 }
 
@@ -364,10 +471,10 @@ fn an_interrupted_restore_is_resumed() {
     };
     expect_refusal(&restore(&nodes, 80_000, &[]), 1, &["--resume"]);
     let mut client = nodes.client(0);
-    assert_eq!([client.ask("SELECT 1"), client.ask("SET k0 newer")], ["OK", "OK"]);
+    assert_eq!([client.ask("SELECT quorum"), client.ask("SET k0 newer")], ["OK", "OK"]);
     expect_refusal(&restore(&empty, u64::MAX, &["--resume"]), 2, &["lacks a key"]);
     expect_refusal(
-        &restore(&nodes, u64::MAX, &["--resume", "--db", "1"]),
+        &restore(&nodes, u64::MAX, &["--resume", "--db", "quorum"]),
         2,
         &["belongs to a different file"],
     );
@@ -405,7 +512,7 @@ fn a_resumed_restore_writes_what_was_refused() {
     fs::write(&file, write_backup([b"a", b"b", b"c"].map(|key| record(key, b"v", 1)))).unwrap();
     assert_eq!(nodes.client(0).ask("ACL SETUSER some on >word +@all ~a ~c"), "OK");
     let refused = quorate(&["restore", &file, "--to", &format!("redis://some:word@{to}")]);
-    expect_refusal(&refused, 1, &["database 1, key b: NOPERM"]);
+    expect_refusal(&refused, 1, &["database quorum, key b: NOPERM"]);
     assert_eq!(json_of(&["restore", &file, "--to", &to, "--resume"])["written_before"], 1);
     assert_eq!(visible_strings(&nodes).len(), 3);
 }
@@ -475,7 +582,7 @@ fn check_prints_json() {
 
 #[test]
 fn an_unused_database_does_not_stop_a_backup_while_a_node_is_down() {
-    let mut nodes = Nodes::start_with(3, &["--strong-databases", "auto"]);
+    let mut nodes = Nodes::start(3);
     let (mut client, from) = (nodes.client(0), address(&nodes));
     assert_eq!(client.ask("SET k v"), "OK");
     nodes.kill(if nodes.leader() == 1 { 2 } else { 1 });

@@ -269,12 +269,13 @@ fn all_types_are_imported_from_servers_and_their_files() {
 #[test]
 fn collections_go_only_into_strong_databases() {
     let file = fixture("rdb/redis-7.0");
-    for (flags, left_out) in [(&[][..], json!(3)), (&["--strong-databases", "all"], json!(null))] {
-        let nodes = Nodes::start_with(1, flags);
+    for (db, left_out) in [("0=quorum", json!(3)), ("0=1", json!(null))] {
+        let nodes = Nodes::start(1);
         let copy = path(&nodes, "dump.rdb");
         fs::copy(&file, &copy).unwrap();
-        let told = json_of(&["import", &copy, "--to", &address(&nodes), "--db", "0=1"]);
-        assert_eq!(told["left_out"]["type set for database 1"]["keys"], left_out);
+        let told =
+            json_of(&["import", &copy, "--to", &address(&nodes), "--db", db, "--skip-unsupported"]);
+        assert_eq!(told["left_out"]["type set for database quorum"]["keys"], left_out);
         assert_eq!(told["written"], if left_out.is_null() { 22 } else { 11 });
     }
 }

@@ -9,6 +9,8 @@ use std::{
     thread,
 };
 
+use base::record::Db;
+
 use super::{
     backups::{address, path},
     common::{Client, Nodes, Outcome, free_ports, quorate, wait_for_strong, wait_until},
@@ -116,7 +118,7 @@ fn a_backup_has_no_half_transaction() {
             let (file, before) =
                 (path(&nodes, &round.to_string()), acknowledged.load(Ordering::Relaxed));
             if round.is_multiple_of(2) {
-                run(&["backup", "--from", &address(&nodes), &file, "--db", "0"]);
+                run(&["backup", "--from", &address(&nodes), &file, "--db", "strong"]);
                 return (file, before);
             }
             run(&["backup", &nodes.directory(round % 3).display().to_string(), &file]);
@@ -143,7 +145,7 @@ fn a_backup_has_no_half_transaction() {
     assert!(most > KEYS, "only {most} steps");
 }
 
-/// One node is paused while the others acknowledge writes. A backup of database 2 needs all nodes,
+/// One node is paused while the others acknowledge writes. A backup of the eventual level needs all nodes,
 /// because a write may be on one node only.
 #[test]
 fn a_cluster_backup_has_writes_that_a_lagging_node_lacks() {
@@ -156,7 +158,7 @@ fn a_cluster_backup_has_writes_that_a_lagging_node_lacks() {
     let mut client = nodes.client(1);
     let mut expected = BTreeMap::new();
     for db in 0..3 {
-        assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
+        assert_eq!(client.ask(&format!("SELECT {}", Db::ALL[db as usize].name())), "OK");
         for key in 0..100 {
             let request = format!("SET k{key} {db}.{key} PX {}", 10_000_000 + key);
             wait_until("a leader", || client.ask(&request) == "OK");
@@ -172,10 +174,10 @@ fn a_cluster_backup_has_writes_that_a_lagging_node_lacks() {
     expect_refusal(
         &outcome,
         1,
-        &["eventual database takes 3 of 3 nodes, reached 2", &frozen, "--db 0,1"],
+        &["eventual database takes 3 of 3 nodes, reached 2", &frozen, "--db strong,quorum"],
     );
     assert!(fs::metadata(&refused).is_err(), "half a backup");
-    run(&["backup", "--from", &from, &part, "--db", "0,1"]);
+    run(&["backup", "--from", &from, &part, "--db", "strong,quorum"]);
     let strong = expected.iter().filter(|((db, _), _)| *db < 2);
     assert_eq!(values(&part), strong.map(|(key, value)| (key.clone(), value.clone())).collect());
     // The output names the source.
@@ -245,7 +247,7 @@ fn backed_up() -> (Nodes, String) {
     let nodes = Nodes::start(1);
     let mut client = nodes.client(0);
     for db in 0..3 {
-        assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
+        assert_eq!(client.ask(&format!("SELECT {}", Db::ALL[db as usize].name())), "OK");
         for key in 0..100 {
             assert_eq!(client.ask(&format!("SET k{key} {db}.{key}")), "OK");
         }
@@ -270,7 +272,7 @@ fn backed_up() -> (Nodes, String) {
 fn expect_all(port: u16, databases: &[u8]) {
     let mut client = Client::connect(port);
     for db in databases {
-        assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
+        assert_eq!(client.ask(&format!("SELECT {}", Db::ALL[usize::from(*db)].name())), "OK");
         client.wait_for("DBSIZE", "99");
         assert_eq!(client.ask("GET k42"), format!("{db}.42"));
         assert_eq!(client.ask("GET k9"), "Not Found");
@@ -318,7 +320,7 @@ fn one_restored_directory_is_enough() {
         nodes.kill(restored);
         let mut client = nodes.client(last);
         for db in 0..2 {
-            assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
+            assert_eq!(client.ask(&format!("SELECT {}", Db::ALL[db as usize].name())), "OK");
             for key in (0..100).filter(|key| *key != 9) {
                 wait_until("a value", || {
                     let reply = client.ask(&format!("GET k{key}"));
@@ -412,11 +414,11 @@ fn a_backup_can_be_restored_into_a_running_cluster() {
     let to = format!("localhost:{}", nodes.ports[0]);
     assert_eq!(nodes.client(1).ask("SET k42 mine"), "OK");
     nodes.wait_for_value("k42", "mine");
-    let restored = run(&["restore", &file, "--to", &to, "--db", "0,2"]);
+    let restored = run(&["restore", &file, "--to", &to, "--db", "strong,eventual"]);
     assert!(restored.stdout.contains("198 records written; left out 0"), "{}", restored.stdout);
     nodes.ports.iter().for_each(|port| expect_all(*port, &[0, 2]));
     let mut client = nodes.client(0);
-    assert_eq!(client.ask("SELECT 1"), "OK");
+    assert_eq!(client.ask("SELECT quorum"), "OK");
     assert_eq!(client.ask("DBSIZE"), "0");
     run(&["restore", &file, "--to", &to]);
     nodes.ports.iter().for_each(|port| expect_all(*port, &[0, 1, 2]));

@@ -157,7 +157,8 @@ fn no_key_is_written_if_the_libraries_are_refused() {
     }
     assert_eq!(client.ask("DBSIZE"), "0");
     for command in commands {
-        assert_eq!(json_of(&[&command[..], &["--skip-functions"]].concat())["libraries"], 0);
+        let more = if command[0] == "import" { &["--skip-unsupported"][..] } else { &[] };
+        assert_eq!(json_of(&[&command[..], &["--skip-functions"], more].concat())["libraries"], 0);
     }
     assert_eq!(json_of(&[&commands[0][..], &["--only-db", "0=5"]].concat())["written"], 2);
 }
@@ -169,7 +170,7 @@ fn both_are_imported_from_files_of_redis_and_valkey() {
         let file = path(&nodes, "dump.rdb");
         fs::copy(fixture(&format!("rdb/{server}")), &file).unwrap();
         assert_eq!(
-            json_of(&["import", &file, "--to", &address(&nodes)])["libraries"],
+            json_of(&["import", &file, "--to", &address(&nodes), "--skip-unsupported"])["libraries"],
             1,
             "{server}"
         );

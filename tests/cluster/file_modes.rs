@@ -32,11 +32,17 @@ fn only_the_owner_reads_data() {
     nodes.client(0).wait_for("SET name john", "OK");
     assert_eq!(nodes.client(0).ask("SAVE"), "OK");
     let (from, rdb) = (address(&nodes), fixture("rdb/redis-8.8"));
+    let old = nodes.data.path().join("old.rdb");
+    fs::write(&old, "an earlier dump").unwrap();
+    fs::set_permissions(&old, fs::Permissions::from_mode(0o644)).unwrap();
     for arguments in [
         format!("backup --from {from} named"),
         format!("backup --from {from} - > redirected"),
         "restore named --data restored".to_owned(),
-        format!("import {rdb} --dry-run --left-out list"),
+        format!("import {rdb} --dry-run --left-out list --skip-unsupported"),
+        format!("cli {from} --rdb new.rdb"),
+        format!("cli {from} --rdb - > redirected.rdb"),
+        format!("cli {from} --rdb old.rdb"),
     ] {
         let done = without_umask(&arguments).current_dir(nodes.data.path()).output().unwrap();
         assert!(done.status.success(), "{arguments}: {done:?}");

@@ -89,8 +89,8 @@ pub(super) fn changed_strings() -> Strings {
         (0, "grown", "hello world", end),
         (0, "patched", "jello", None),
         (0, "ends", "soon", end),
-        (1, "one", "1", None),
-        (2, "two", "2", None),
+        (1001, "one", "1", None),
+        (1002, "two", "2", None),
         (3, "moved", "from 0", None),
         (15, "swapped", "from 4", None),
         (15, "late", "15", None),
@@ -383,8 +383,8 @@ fn a_directory_whose_slots_left_and_came_back_is_verified_and_opened() {
         (0, "b", "2"),
         (0, "c", "3"),
         (0, "d", "5"),
-        (1, "a", "one"),
-        (2, "d", "two"),
+        (1001, "a", "one"),
+        (1002, "d", "two"),
     ];
     let all = all.map(|(db, key, value)| ((db, key.into()), (value.into(), None)));
     assert_eq!(visible_strings(&nodes), Strings::from(all));

@@ -87,7 +87,7 @@ fn a_replica_is_imported_only_while_it_is_in_sync() {
     primary.ask("SET a 1\nCONFIG SET requirepass sesame");
     let replica =
         Redis::start(nodes.data.path(), &format!("--replicaof 127.0.0.1 {}", primary.port));
-    replica.ask("ACL SETUSER reader on >sesame ~* +@read");
+    replica.ask("ACL SETUSER reader on >sesame ~* +@read +select");
     let to = address(&nodes);
     let import = |user| quorate(&["import", &replica.url(user), "--to", &to]);
     expect_refusal(&import(""), 1, &["is a replica that"]);
@@ -147,7 +147,9 @@ fn a_user_imports_what_it_may_read() {
         redis.ask(&format!("ACL SETUSER u reset on >sesame {rules}"));
         let mut client = nodes.client(0);
         assert_eq!(client.ask("FLUSHALL"), "OK");
-        let told = json_of(&["import", &redis.url("u"), "--to", &to]);
+        let outcome = quorate(&["import", &redis.url("u"), "--to", &to, "--db", "0", "--json"]);
+        assert_eq!(outcome.code, Some(i32::from(written < 3)), "{rules}");
+        let told: serde_json::Value = serde_json::from_str(&outcome.stdout).unwrap();
         assert_eq!(told["written"], written, "{rules}");
         assert_eq!(&told["left_out"]["no permission"], left_out, "{rules}");
         assert!(client.ask("PEXPIRETIME app:a").starts_with("4102444"), "{rules}");
@@ -196,8 +198,8 @@ fn all_primaries_of_a_redis_cluster_are_imported_into_several_shards() {
     assert!((1..200).contains(&own));
 
     assert_eq!(json_of(&["import", &all[0].url(""), "--dry-run", "--one-node"])["importable"], own);
-    let part = run(&["import", &all[0].url("reader"), "--dry-run"]);
-    assert!(part.stderr.contains("has only a part of a Redis Cluster"), "{}", part.stderr);
+    let part = quorate(&["import", &all[0].url("reader"), "--dry-run"]);
+    expect_refusal(&part, 1, &["has only a part of a Redis Cluster"]);
     let id = all[0].ask("CLUSTER MYID");
     assert_eq!(all[1].ask(&format!("CLUSTER SETSLOT 16383 MIGRATING {id}")), "OK\n");
     expect_refusal(&quorate(&["import", &all[0].url(""), "--to", &to]), 1, &["is moving slots"]);
@@ -266,9 +268,10 @@ fn the_function_libraries_of_a_server_are_imported_if_the_user_may_list_them() {
          ACL SETUSER counter on >sesame ~* +@read +info",
     );
     let nodes = Nodes::start(1);
-    let import = |user| run(&["import", &redis.url(user), "--to", &address(&nodes)]);
+    let import =
+        |user| quorate(&["import", &redis.url(user), "--to", &address(&nodes), "--db", "0"]);
     assert!(import("reader").stderr.contains("may have libraries of functions"));
-    assert!(import("counter").stdout.contains("left out    libraries of functions: 1"));
+    expect_refusal(&import("counter"), 1, &["libraries of functions left out: 1"]);
     assert!(import("lister").stdout.contains("libraries   1"));
     assert_eq!(nodes.client(0).ask("FCALL one 0"), "1");
 }

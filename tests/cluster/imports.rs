@@ -11,6 +11,7 @@ use super::{
     differential::node_and_redis,
     directory::expect_refusal,
     formats::{Strings, all_strings, fixture},
+    import_sources::Redis,
 };
 
 #[test]
@@ -37,27 +38,32 @@ fn a_file_is_checked_and_then_imported() {
     assert!(old.stdout.contains("expired: 1 key") && old.stderr.contains("has no checksum"));
     fs::write(&file, &good).unwrap();
     expect_refusal(&quorate(&["import", &file, "--to", &to, "--db", "0,5"]), 2, &["twice"]);
-    let told = run(&["import", &file, "--to", &to, "--dry-run", "--left-out", &list]).stdout;
+    let dry_run = ["import", &file, "--dry-run", "--skip-unsupported"];
+    let told = run(&[&dry_run[..], &["--to", &to, "--left-out", &list]].concat()).stdout;
     for part in ["importable  23 keys", "type array: 2 keys", "libraries   1"] {
         assert!(told.contains(part), "no {part} in {told}");
     }
     let list = fs::read_to_string(list).unwrap();
     assert!(list.lines().count() == 3 && list.contains("0\ttype module\tmodule:vectors\n"));
-    let told = run(&["import", &file, "--dry-run", "--db", "0=2"]).stdout;
+    let told = run(&[&dry_run[..], &["--db", "0=1002"]].concat()).stdout;
     for part in
-        [r"list:\x1b[2J", "type set for database 2: 3 keys", "database 5 not in --db: 1 key"]
+        [r"list:\x1b[2J", "type set for database eventual: 3 keys", "database 5 not in --db: 1 key"]
     {
         assert!(told.contains(part), "no {part} in {told}");
     }
     assert_eq!(visible_strings(&nodes), Strings::new());
-    run_with_input(PROGRAM, &["import", "-", "--to", &to, "--db", "0,5=2"], &good);
+    run_with_input(
+        PROGRAM,
+        &["import", "-", "--to", &to, "--db", "0,5=2", "--skip-unsupported"],
+        &good,
+    );
     assert_eq!(visible_strings(&nodes), all_strings(2));
-    for (flag, why) in [("5=16", "from 0 to 15"), ("0=1,5=quorum", "twice")] {
+    for (flag, why) in [("5=16", "from 0 to 15"), ("0=1001,5=quorum", "twice")] {
         expect_refusal(&quorate(&["import", &file, "--to", &to, "--db", flag]), 2, &[why]);
     }
     for fifth in [5, 15] {
         assert_eq!(nodes.client(0).ask("FLUSHALL"), "OK");
-        run(&["import", &file, "--to", &to, "--db", &format!("0,5={fifth}")]);
+        run(&["import", &file, "--to", &to, "--db", &format!("0,5={fifth}"), "--skip-unsupported"]);
         assert_eq!(visible_strings(&nodes), all_strings(fifth));
     }
 }
@@ -78,8 +84,10 @@ fn a_running_redis_is_imported() {
         expect_refusal(&refused, code, &[if code == 1 { "--source-password-file" } else { "bad" }]);
         assert!(!refused.stderr.contains("guessed"), "{}", refused.stderr);
     }
-    let told = json_of(&["import", &url("redis://:sesame@"), "--to", &to, "--db", "0,5=quorum"]);
-    assert_eq!(visible_strings(&nodes), all_strings(1));
+    let import = ["import", &url("redis://:sesame@"), "--to", &to, "--db", "0,5=quorum"];
+    expect_refusal(&quorate(&import), 1, &["left out", "--skip-unsupported"]);
+    let told = json_of(&[&import[..], &["--skip-unsupported"]].concat());
+    assert_eq!(visible_strings(&nodes), all_strings(1001));
     assert_eq!(told["left_out"]["too large"], json!({ "keys": 1, "examples": ["huge"] }));
     assert_eq!(nodes.client(0).ask("SCARD set:large"), "3");
     assert_eq!(told["left_out"]["database 7 not in --db"]["keys"], 2500);
@@ -95,6 +103,7 @@ fn a_running_redis_is_imported() {
             &source,
             "--to",
             &to,
+            "--skip-unsupported",
             "--source-user",
             "old",
             "--source-password-file",
@@ -107,12 +116,42 @@ fn a_running_redis_is_imported() {
 }
 
 #[test]
-fn a_dry_run_asks_the_cluster_which_databases_are_strong() {
-    let nodes = Nodes::start_with(1, &["--strong-databases", "all"]);
-    let file = fixture("rdb/redis-8.8");
-    let args = ["import", &file, "--dry-run", "--db", "0=2", "--to", &address(&nodes)];
-    let told = run(&args).stdout;
-    assert!(told.contains("importable") && !told.contains("for database 2"), "{told}");
-    assert!(run(&args[..5]).stdout.contains("type set for database 2"));
-    assert!(!nodes.client(0).info("keyspace").contains("keys="), "nothing is written");
+fn databases_up_to_15_are_imported_and_a_key_beyond_them_is_a_failure() {
+    if !installed("redis-server") {
+        return;
+    }
+    let nodes = Nodes::start(1);
+    let redis = Redis::start(nodes.data.path(), "--databases 32");
+    redis.ask(
+        "SELECT 1\nRPUSH jobs a\nSELECT 2\nSADD tags a\nSELECT 20\nSET far 1\nSAVE\n\
+         ACL SETUSER blind on >sesame ~* +@all -info\nACL SETUSER reader on >sesame ~* +@read",
+    );
+    let (to, mut client) = (address(&nodes), nodes.client(0));
+    for source in [redis.url(""), redis.url("blind"), path(&nodes, "dump.rdb")] {
+        assert_eq!(client.ask("FLUSHALL"), "OK");
+        let outcome = quorate(&["import", &source, "--to", &to]);
+        expect_refusal(&outcome, 1, &["1 key left out"]);
+        assert!(outcome.stdout.contains("database 20 not in --db: 1 key"), "{}", outcome.stdout);
+        let requests = ["SELECT 1", "LLEN jobs", "SELECT 2", "SCARD tags"];
+        assert_eq!(requests.map(|request| client.ask(request)), ["OK", "1", "OK", "1"]);
+        run(&["import", &source, "--to", &to, "--db", "1=1,2=2,20=3"]);
+        assert_eq!(["SELECT 3", "GET far"].map(|request| client.ask(request)), ["OK", "1"]);
+    }
+    let reader = ["import", &redis.url("reader"), "--to", &to];
+    expect_refusal(&quorate(&reader), 1, &["whether its other databases have keys"]);
+    run(&[&reader[..], &["--db", "0"]].concat());
+    redis.ask("SELECT 20\nDEL far");
+    run(&["import", &redis.url("blind"), "--to", &to]);
+}
+
+#[test]
+fn keys_at_a_level_of_the_source_are_imported_only_on_request() {
+    let (source, nodes) = (Nodes::start(1), Nodes::start(1));
+    run(&["cli", &address(&source), "--level", "quorum", "SET", "session", "v"]);
+    let import = ["import", &address(&source), "--to", &address(&nodes)];
+    expect_refusal(&quorate(&import), 1, &["1 key left out"]);
+    run(&[&import[..], &["--db", "0"]].concat());
+    assert_eq!(visible_strings(&nodes), Strings::new());
+    run(&[&import[..], &["--db", "1001=quorum"]].concat());
+    assert_eq!(visible_strings(&nodes), visible_strings(&source));
 }

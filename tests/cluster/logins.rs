@@ -117,7 +117,7 @@ fn a_session_asks_for_the_password_and_logs_in_again() {
     let mut session = start(&["--askpass", "-n", "2"]);
     session.exp_string("Password: ").expect("a question");
     session.send_line(PASSWORD).expect("it reads");
-    let shown = session.exp_string("[eventual]> ").expect("a prompt");
+    let shown = session.exp_string("[2]> ").expect("a prompt");
     assert!(!shown.contains("sesame"), "{shown}");
     session.send_line("exit").expect("it reads");
     session.exp_eof().expect("it ends");
@@ -149,7 +149,7 @@ fn a_loading_node_is_not_blamed_on_the_password() {
     let file = private_file(folder.path(), "password", PASSWORD);
     let archive = tempfile::tempdir().expect("a place for tests");
     let archive = archive.path().display().to_string();
-    let flags = ["--password-file", &file, "--archive", &archive, "--restore-if-empty"];
+    let flags = ["--password-file", &file, "--archive", &archive];
     let (nodes, other) = (Nodes::prepare(2, &flags), Nodes::start(1));
     let _node = Process::start(&nodes.args(0));
     wait_until("a loading node", || {

@@ -24,8 +24,8 @@ fn run_job(root: &Path, settings: &str) -> (Option<i32>, String) {
 fn it_needs_no_password_file_and_saves_all_databases_while_a_node_is_down() {
     let mut nodes = Nodes::start(3);
     let [first, second, third] = [0, 1, 2].map(|node| nodes.ports[node].to_string());
-    for db in ["0", "1", "2"] {
-        assert_eq!(quorate(&["cli", &first, "-n", db, "SET", "k", db]).stdout, "OK\n");
+    for db in ["strong", "quorum", "eventual"] {
+        assert_eq!(quorate(&["cli", &first, "--level", db, "SET", "k", db]).stdout, "OK\n");
     }
     assert_eq!(nodes.client(0).ask("ACL SETUSER app on >word +get ~*"), "OK");
     nodes.client(1).wait_for("AUTH app word", "OK");
@@ -43,14 +43,14 @@ fn it_needs_no_password_file_and_saves_all_databases_while_a_node_is_down() {
     assert!(code == Some(0) && said.contains("all but the eventual database"), "{said}");
     let fresh = Nodes::start(1);
     let to = fresh.ports[0].to_string();
-    for (link, databases) in [("latest", "0,1"), ("latest-node", "2")] {
+    for (link, databases) in [("latest", "strong,quorum"), ("latest-node", "eventual")] {
         let file = root.join("var/backups/quorate").join(link).display().to_string();
         let restored = quorate(&["restore", &file, "--to", &to, "--db", databases, "--with-users"]);
         assert!(restored.code == Some(0) && restored.stdout.contains("user app: "), "{link}");
         assert_eq!(fresh.client(0).ask("AUTH app word"), "OK");
     }
-    for db in ["0", "1", "2"] {
-        assert_eq!(quorate(&["cli", &to, "-n", db, "GET", "k"]).stdout.trim(), db);
+    for db in ["strong", "quorum", "eventual"] {
+        assert_eq!(quorate(&["cli", &to, "--level", db, "GET", "k"]).stdout.trim(), db);
     }
     nodes.kill(1);
     let root = nodes.data.path().join("two down");

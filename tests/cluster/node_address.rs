@@ -28,7 +28,7 @@ const CALLS: [(&str, &str, &str); 18] = [
     ("failover {} --to NODE", "NODE", "localhost:NODE leads"),
     ("can-stop {}", "NODE", "don't stop localhost:NODE now"),
     ("strong-databases default {}", "NODE", "as before"),
-    ("backup {} FILE --db 0", "--from NODE", "cluster of localhost:NODE"),
+    ("backup {} FILE --db strong", "--from NODE", "cluster of localhost:NODE"),
     ("restore FILE {}", "--to NODE", "localhost:NODE"),
     ("history {} --match name", "--from NODE", "\"name\" written"),
     ("undo {} --changes --match name --dry-run", "NODE", "\"name\" written"),
@@ -101,7 +101,9 @@ fn a_port_in_place_of_a_directory_is_a_node_unless_that_directory_exists() {
             .status
             .success()
     };
-    assert!(succeeds(&["backup", &port, "first", "--db", "0"]) && succeeds(&["history", &port]));
+    assert!(
+        succeeds(&["backup", &port, "first", "--db", "strong"]) && succeeds(&["history", &port])
+    );
     assert!(
         succeeds(&["backup", "1", "--from", &port]) && succeeds(&["verify", "1"]),
         "1 is a file"

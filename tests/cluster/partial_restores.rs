@@ -19,7 +19,7 @@ use super::{
 };
 
 /// Runs the requests, which are separated by `; `, and returns the replies.
-fn ask(nodes: &Nodes, db: u8, requests: &str) -> Vec<String> {
+fn ask(nodes: &Nodes, db: impl std::fmt::Display, requests: &str) -> Vec<String> {
     let mut client = nodes.client(0);
     assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
     requests.split("; ").map(|request| client.ask(request)).collect()
@@ -122,12 +122,12 @@ fn only_missing_keys_are_written_in_all_shards_as_the_dry_run_says() {
     let [nodes, _other] = sharded::<2>(&[]);
     ask(&nodes, 0, "MSET a old b old; HSET h1 f old; HSET h2 f old");
     ["l1", "l2"].into_iter().for_each(|key| large_list(&nodes, key));
-    for db in [1, 2] {
+    for db in ["quorum", "eventual"] {
         ask(&nodes, db, "SET a old; SET b old");
     }
     let (file, to) = (back_up(&nodes), address(&nodes));
     ask(&nodes, 0, "FLUSHDB; SET a new; HSET h1 g new; RPUSH l1 new");
-    for db in [1, 2] {
+    for db in ["quorum", "eventual"] {
         ask(&nodes, db, "SET a new; DEL b");
     }
     let restore = ["restore", &file, "--to", &to];
@@ -145,10 +145,10 @@ fn only_missing_keys_are_written_in_all_shards_as_the_dry_run_says() {
 
     let done = run(&[&restore[..], &["--missing-only"]].concat());
     assert!(done.stdout.contains("5 records written") && done.stdout.contains("skipped 5 keys"));
-    assert!(done.stderr.contains("database 2 is not known to be strong"), "{}", done.stderr);
+    assert!(done.stderr.contains("database eventual is not strong"), "{}", done.stderr);
     let state = ask(&nodes, 0, "GET a; GET b; HEXISTS h1 f; HGET h2 f; LLEN l1; LLEN l2; DBSIZE");
     assert_eq!(state, ["new", "old", "0", "old", "1", "600", "6"]);
-    for db in [1, 2] {
+    for db in ["quorum", "eventual"] {
         assert_eq!(ask(&nodes, db, "GET a; GET b"), ["new", "old"]);
     }
 }
@@ -180,7 +180,7 @@ fn a_resumed_run_needs_the_same_flags_and_removes_the_temporary_key() {
     expect_refusal(&through(&["--missing-only"], "RENAME", false), 1, &["--resume"]);
     assert_eq!(ask(&nodes, 0, "LLEN jobs:quorate-incomplete; RPUSH jobs new"), ["600", "1"]);
     let other = ["--missing-only", "--resume", "--match", "*"];
-    expect_refusal(&through(&other, "INFO", true), 2, &["choice of keys"]);
+    expect_refusal(&through(&other, "HELLO", true), 2, &["choice of keys"]);
     assert_eq!(through(&["--missing-only", "--resume"], "DEL", true).code, Some(0));
     assert_eq!(ask(&nodes, 0, "LLEN jobs; GET page; DBSIZE"), ["1", "old", "2"]);
     assert!(fs::metadata(format!("{file}.resume")).is_err());

@@ -126,7 +126,7 @@ fn a_key_that_a_backup_repeats_is_written_once() {
 
 #[test]
 fn a_level_and_the_strong_database_of_its_number_are_not_mixed() {
-    let nodes = Nodes::start_with(1, &["--strong-databases", "all"]);
+    let nodes = Nodes::start(1);
     let [backup, file] = ["backup", "dump.rdb"].map(|name| path(&nodes, name));
     tell(&nodes, "SELECT 1;SADD a 1;SELECT quorum;SET a 1");
     run(&["backup", "--from", &address(&nodes), &backup]);

@@ -105,7 +105,7 @@ fn a_wrong_setting_is_refused_with_its_origin() {
         ("requirepass sesame", "line 2: this is not TOML"),
         ("port = 8", "line 2: this is not TOML: duplicate key"),
         ("fsync = 'no'", "line 2: fsync can't be \"no\": it must be one of always, everysec"),
-        ("databases = 16", "there are always 16"),
+        ("databases = 16", "always 16"),
         ("max-memory = '1.5gb'", "must be a memory value"),
         ("tls-only = 'yes'", "line 2: tls-only must be true or false"),
         ("[limits]", "all settings are at the top level"),
@@ -186,7 +186,7 @@ fn sighup_reloads_what_it_can_and_names_the_rest() {
 #[test]
 fn systemd_does_not_wait_for_an_empty_node_that_waits_for_its_peers() {
     let same_list = "join = ['localhost:OWN', 'localhost:OTHER']";
-    for setting in ["archive = 'archive'\nrestore-if-empty = true", same_list] {
+    for setting in ["archive = 'archive'", same_list] {
         let (folder, ports) = (tempfile::tempdir().expect("a place for tests"), free_ports(2));
         let text = format!(
             "port = OWN\ndata = 'd'\npeers = ['localhost:OWN', 'localhost:OTHER']\n{setting}\n"

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fmt::Display,
     fs,
     io::Read as _,
     process::{Command, Stdio},
@@ -61,7 +62,7 @@ pub(super) fn sharded<const N: usize>(flags: &[&str]) -> [Nodes; N] {
     all
 }
 
-fn client_of(at: &Nodes, db: u8) -> Client {
+fn client_of(at: &Nodes, db: impl Display) -> Client {
     let mut client = at.client(0);
     assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
     client
@@ -72,7 +73,7 @@ fn fill(at: &Nodes, count: usize) -> Table {
     fill_with(at, 0, "k", count)
 }
 
-fn fill_with(at: &Nodes, db: u8, prefix: &str, count: usize) -> Table {
+fn fill_with(at: &Nodes, db: impl Display, prefix: &str, count: usize) -> Table {
     let mut rng = Rng::new(1);
     let mut value = || (0..64).map(|_| format!("{:016x}", rng.bits())).collect::<String>();
     let table: Table = (0..count).map(|number| (format!("{prefix}{number}"), value())).collect();
@@ -104,7 +105,7 @@ fn expect_served(at: &Nodes, table: &Table) {
 
 /// Backs up the strong databases. The backup is paused within the first shard's keys while `meanwhile` runs.
 fn backup_around(from: &Nodes, name: &str, meanwhile: impl FnOnce()) -> Table {
-    backup_of_around("0", from, name, meanwhile)
+    backup_of_around("strong", from, name, meanwhile)
 }
 
 fn backup_of_around(db: &str, from: &Nodes, name: &str, meanwhile: impl FnOnce()) -> Table {
@@ -137,16 +138,16 @@ fn a_backup_has_each_slot_once_wherever_it_goes_meanwhile() {
 }
 
 #[test]
-fn a_backup_has_each_key_of_database_2_once_although_it_leaves_the_shard_that_is_read() {
+fn a_backup_has_each_eventual_key_once_although_it_leaves_the_shard_that_is_read() {
     let ([first, second], third) = (sharded(&[]), Nodes::start(1));
     let (mut rng, mut client) = (Rng::new(1), second.client(0));
     let mut value = || (0..1024).map(|_| format!("{:016x}", rng.bits())).collect::<String>();
     // The first shard has more data than a backup reads at once.
     let table: Table = (0..900).map(|number| (format!("k{number}"), value())).collect();
-    assert_eq!(client.ask("SELECT 2"), "OK");
+    assert_eq!(client.ask("SELECT eventual"), "OK");
     let requests = Vec::from_iter(table.iter().map(|(key, value)| format!("SET {key} {value}\n")));
     assert!(client.pipeline(&requests).iter().all(|reply| reply == "OK"));
-    expect_same(&backup_of_around("2", &second, "grown", || add(&first, &third, 3)), &table);
+    expect_same(&backup_of_around("eventual", &second, "grown", || add(&first, &third, 3)), &table);
     let parts = [(&first, 5462), (&second, 5461), (&third, 5461)].map(|(shard, slots)| {
         wait_for_part(shard, slots);
         run(&["backup", &shard.directory(0).display().to_string(), &path(shard, "part")]);
@@ -169,7 +170,7 @@ fn a_backup_begins_anew_with_another_member_and_needs_each_shard() {
 
     second.kill(0);
     let from = format!("localhost:{}", first.ports[1]);
-    let refused = quorate(&["backup", &file, "--from", &from, "--db", "0"]);
+    let refused = quorate(&["backup", &file, "--from", &from, "--db", "strong"]);
     expect_refusal(&refused, 1, &["no backup was written: no node of shard 1"]);
     assert!(!fs::exists(file).unwrap());
 }
@@ -181,7 +182,8 @@ fn a_backup_of_two_shards_is_restored_into_one_and_into_three() {
     let lists = ["list", "a{b", "a{}b", "{tag}list"];
     let pushes = lists.map(|key| vec![format!("RPUSH {key} {}\n", "x".repeat(1000)); 300]).concat();
     assert_eq!(first.client(0).pipeline(&pushes).last().unwrap(), "300");
-    let levels = [1, 2].map(|db| (db, fill_with(&first, db, &format!("of{db}:"), 20)));
+    let levels =
+        ["quorum", "eventual"].map(|db| (db, fill_with(&first, db, &format!("of{db}:"), 20)));
     let told = run(&["backup", &file, "--from", &address(&second)]).stdout;
     assert!(told.contains("of 2 shards, each slot as of its own moment"), "{told}");
     assert_eq!(json_of(&["verify", &file])["keys"], json!([3004, 20, 20]));

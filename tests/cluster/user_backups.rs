@@ -23,7 +23,7 @@ fn directory(nodes: &Nodes) -> String {
 
 #[test]
 fn a_new_cluster_has_the_users_and_settings_on_every_node() {
-    let old = Nodes::start_with(1, &["--strong-databases", "all"]);
+    let old = Nodes::start(1);
     tell(&old, &["ACL SETUSER app on >word +@all ~k*", "ACL SETUSER gone on", "SET k 1"]);
     tell(&old, &["CONFIG SET notify-keyspace-events Ex"]);
     assert_eq!(old.client(0).ask("ACL DELUSER gone"), "1");
@@ -40,10 +40,7 @@ fn a_new_cluster_has_the_users_and_settings_on_every_node() {
             [&told["users"], &told["records"], &told["format"]],
             [&json!(["app"]), &json!(1), &json!(4)]
         );
-        assert_eq!(
-            told["settings"],
-            json!({ "notify-keyspace-events": "xE", "strong-databases": "all" })
-        );
+        assert_eq!(told["settings"], json!({ "notify-keyspace-events": "xE" }));
         let mut new = Nodes::prepare(3, &[]);
         run(&["restore", file, "--data", &directory(&new)]);
         new.start_all();
@@ -56,7 +53,7 @@ fn a_new_cluster_has_the_users_and_settings_on_every_node() {
         let events = run(&["cli", &address(&new), "CONFIG", "GET", "notify-keyspace-events"]);
         assert!(events.stdout.contains("xE"), "{}", events.stdout);
     }
-    let mut new = Nodes::prepare(1, &["--strong-databases", "auto"]);
+    let mut new = Nodes::prepare(1, &[]);
     run(&["restore", &remote, "--data", &directory(&new), "--skip-users"]);
     new.start_all();
     assert!(new.client(0).ask("AUTH app word").contains("WRONGPASS"));

@@ -30,7 +30,7 @@ fn start(count: u16, archive: &Path, flags: &[&str]) -> Nodes {
 }
 
 /// Flushes all databases, and returns the output of the tools that bring the key `k` back, which lack other keys.
-fn recover_from_a_flush(nodes: &Nodes, archive: &Path) -> [String; 4] {
+fn recover_from_a_flush(nodes: &Nodes, archive: &Path, undo_code: i32) -> [String; 4] {
     let (node, archive) = (address(nodes), archive.to_string_lossy());
     assert_eq!(nodes.client(0).ask("FLUSHALL"), "OK");
     let flush = listed(&["--at", &node], 1)["events"][0]["position"].to_string();
@@ -42,7 +42,7 @@ fn recover_from_a_flush(nodes: &Nodes, archive: &Path) -> [String; 4] {
         wait_for("the flush in the archive", || {
             Some(quorate(&restore)).filter(|it| it.code == Some(0)).map(|it| it.stdout + &it.stderr)
         }),
-        said(0, &["undo", &node, "--yes"]),
+        said(undo_code, &["undo", &node, "--yes"]),
     ]
 }
 
@@ -68,7 +68,7 @@ fn a_cluster_without_such_keys_and_its_tools_do_not_mention_them() {
         let (node, directory) = (address(&nodes), nodes.directory(0).display().to_string());
         let [backup, dump, restored] = ["backup", "rdb", "restored"].map(|it| path(&nodes, it));
         assert_eq!(nodes.client(0).ask("SET k v"), "OK");
-        recover_from_a_flush(&nodes, archive.path()).iter().for_each(|text| assert_silent(text));
+        recover_from_a_flush(&nodes, archive.path(), 0).iter().for_each(|text| assert_silent(text));
         let tools: [&[&str]; 15] = [
             &["backup", "--at", &node, &backup],
             &["backup", &directory, &path(&nodes, "of-node")],
@@ -115,12 +115,11 @@ fn the_tools_say_when_they_leave_out_such_keys() {
         assert_eq!(said(0, &["cli", &node, "--level", "quorum", "SET", "session", "v"]), "OK\n");
         assert_eq!(nodes.client(0).ask("SET k v"), "OK");
         said(0, &["backup", "--at", &node, &backup]);
-        let line = if flags.is_empty() { "database 1  1 key" } else { "quorum      1 key" };
-        assert!(said(0, &["verify", &backup]).contains(line));
+        assert!(said(0, &["verify", &backup]).contains("quorum      1 key"));
         wait_until("the note on the archive", || {
             quorate(&["status", &node]).stdout.contains("--before lacks the weaker databases")
         });
-        for text in recover_from_a_flush(&nodes, archive.path()) {
+        for text in recover_from_a_flush(&nodes, archive.path(), 1) {
             assert!(text.contains("weaker databases"), "{text}");
         }
     }

@@ -230,8 +230,7 @@ impl Bench {
             )));
         }
         let own = |level: &Level| {
-            // Levels are selected by name, because the numbers 1 and 2 may refer to strong databases. Database 0 is
-            // selected by number, because other servers know only numbers.
+            // Database 0 is selected by number, because other servers know only numbers.
             let (name, db) = match level {
                 Level::Strong if own.db == "0" => (level.name().to_owned(), own.db.clone()),
                 Level::Strong => (format!("database {}", own.db), own.db.clone()),

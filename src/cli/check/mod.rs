@@ -19,7 +19,7 @@ use std::{
 };
 
 use clap::Args;
-use client::{ConnectOptions, Connection, Target};
+use client::{ConnectOptions, Connection, Info, Target, loader::Destination, numbers};
 use data::check::{
     Budget,
     keys::{self, CheckReport, Event, Fate},
@@ -192,16 +192,22 @@ impl Check {
 fn check_database(target: &Target, connection: &mut Connection) -> Result<(), Failure> {
     let Some(db) = target.database else { return Ok(()) };
     let failed = |error| target.unreachable(&error);
+    if Destination::of_number(db.into()).is_some_and(|db| !db.is_strong()) {
+        return Err(Failure::Refused(format!(
+            "database {db} is not strong, so it need not be linearizable; choose one from 0 to 15"
+        )));
+    }
     if let Some(error) = connection.call(&["SELECT", &db.to_string()]).map_err(failed)?.error() {
         return Err(Failure::Refused(format!(
             "{target} refused database {db}: {}",
             escape_controls(error)
         )));
     }
-    if matches!(db, 1 | 2) && connection.all_databases_strong().map_err(failed)? != Some(true) {
-        return Err(Failure::Refused(format!(
-            "database {db} is not known to be strong at {target}, so it need not be linearizable; choose 0, or 3 to 15"
-        )));
+    // A node that has not been upgraded accepts a closed number, and selects a level.
+    if matches!(db, 1 | 2)
+        && Info::of(&connection.call(&numbers::QUESTION).map_err(failed)?).has_closed_numbers()
+    {
+        return Err(numbers::refusal(target));
     }
     Ok(())
 }

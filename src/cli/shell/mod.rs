@@ -245,7 +245,6 @@ impl Cli {
         let options = self.login.options()?.for_targets(&targets)?;
         let database = match self.level {
             Some(Level::Strong) => b"0".to_vec(),
-            // Select the level by name, because its number may refer to a strong database.
             Some(level) => level.name().into(),
             None => self.db.or_else(|| targets.database()).unwrap_or(0).to_string().into_bytes(),
         };
@@ -313,7 +312,6 @@ fn run_interactive(session: &mut Session, format: Format) -> Result<(), Failure>
                 Ok(Some(refusal)) => print_error(&refusal),
                 Err(error) => print_error(&error),
             }
-            session.fetch_levels();
             match editor.read(&session.prompt()).map_err(failed)? {
                 Input::End => return Ok(()),
                 Input::Interrupted => {}

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::{Framing, MARK_SIZE, Value};
+use client::{Framing, Info, MARK_SIZE, Value, loader::Destination};
 use os::PRIVATE_FILE_MODE;
 use tempfile::TempPath;
 use tool::{
@@ -43,11 +43,13 @@ pub(super) fn run(session: &mut Session, path: &Path) -> Result<(), Failure> {
 
 /// Fails if a node has keys in the weaker databases, which its snapshot would lack. Other servers have no such fields.
 fn refuse_weaker_databases(info: &Value) -> Result<(), Failure> {
-    let are_numbered = info.info_field("strong_databases") == Some("default");
-    for (level, number) in [("quorum", "db1"), ("eventual", "db2")] {
-        if info.info_field(&format!("keys_{level}")).is_some_and(|count| count != "0")
-            || (are_numbered && info.info_field(number).is_some())
-        {
+    let info = Info::of(info);
+    let (levels, strong, listed) = (info.levels(), info.strong_keyspace(), info.keyspace());
+    for (number, level) in Destination::LEVELS {
+        // A node that has not been upgraded lists a level under its old number.
+        let old = u64::from(level.number());
+        if levels.contains_key(&number) || listed.get(&old) != strong.get(&old) {
+            let level = level.name();
             let why = format!("a snapshot would lack the {level} database; use quorate backup");
             return Err(Failure::Refused(why));
         }

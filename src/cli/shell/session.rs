@@ -14,9 +14,6 @@ use tool::{Failure, output::escape_controls};
 /// Maximum number of requests that are sent at once: enough to be fast, few enough for the buffers of both sides.
 pub(super) const WINDOW: usize = 128;
 
-/// The server name that a quorate node reports in its reply to HELLO.
-const SERVER_NAME: &str = "quorate";
-
 pub(super) struct Session {
     targets: Targets,
     options: ConnectOptions,
@@ -30,8 +27,6 @@ pub(super) struct Session {
     transaction: Option<Vec<Option<Vec<u8>>>>,
     /// Whether a command that streams messages (see [`starts_stream`]) has run or is queued.
     pub(super) listens: bool,
-    /// Whether databases 1 and 2 are strong on this node. `None` until the node has been asked.
-    all_are_strong: Option<bool>,
 }
 
 /// Why a request got no reply.
@@ -89,7 +84,6 @@ impl Session {
             connection: None,
             transaction: None,
             listens: false,
-            all_are_strong: None,
         }
     }
 
@@ -148,7 +142,6 @@ impl Session {
     fn disconnect(&mut self) {
         self.connection = None;
         self.transaction = None;
-        self.all_are_strong = None;
         self.listens = false;
     }
 
@@ -304,36 +297,12 @@ impl Session {
         }
     }
 
-    /// Asks the node whether databases 1 and 2 are strong, if the prompt needs to know. If the node does not say, the
-    /// default is assumed.
-    pub(super) fn fetch_levels(&mut self) {
-        let is_required =
-            matches!(&self.database[..], b"1" | b"2") && self.all_are_strong.is_none();
-        let Some((_, connection)) = &mut self.connection else { return };
-        if !is_required
-            || self.transaction.is_some()
-            || connection.server.as_deref() != Some(SERVER_NAME)
-        {
-            return;
-        }
-        let Ok(all_are_strong) = connection.all_databases_strong() else {
-            return self.disconnect();
-        };
-        self.all_are_strong = Some(all_are_strong == Some(true));
-    }
-
     /// Returns the prompt: the server, the database unless it is 0, and `(TX)` in a transaction.
     pub(super) fn prompt(&self) -> String {
-        let Some((target, connection)) = &self.connection else {
-            return "not connected> ".to_owned();
-        };
-        let has_levels =
-            connection.server.as_deref() == Some(SERVER_NAME) && self.all_are_strong != Some(true);
+        let Some((target, _)) = &self.connection else { return "not connected> ".to_owned() };
         let database = String::from_utf8_lossy(&self.database).to_ascii_lowercase();
         let level = match database.as_str() {
             "0" | "strong" => String::new(),
-            "1" if has_levels => "[quorum]".to_owned(),
-            "2" if has_levels => "[eventual]".to_owned(),
             other => format!("[{other}]"),
         };
         let transaction = if self.transaction.is_some() { "(TX)" } else { "" };
@@ -435,11 +404,11 @@ mod tests {
         ]);
         assert_eq!(session.prompt(), "not connected> ");
         for (line, prompt) in [
-            ("SELECT 1", "[quorum]> "),
-            ("SELECT 99", "[quorum]> "),
-            ("MULTI", "[quorum](TX)> "),
-            ("SELECT 5", "[quorum](TX)> "),
-            ("SELECT 99", "[quorum](TX)> "),
+            ("SELECT 1", "[1]> "),
+            ("SELECT 99", "[1]> "),
+            ("MULTI", "[1](TX)> "),
+            ("SELECT 5", "[1](TX)> "),
+            ("SELECT 99", "[1](TX)> "),
             ("EXEC", "[5]> "),
             ("multi", "[5](TX)> "),
             ("exec", "[5]> "),
@@ -449,15 +418,6 @@ mod tests {
             let expected = format!("{}{prompt}", session.targets);
             assert_eq!(session.prompt(), expected, "{line}");
         }
-    }
-
-    #[test]
-    fn the_prompt_names_no_level_where_all_numbers_are_strong() {
-        let mut session =
-            session(&["%1\r\n+server\r\n+quorate\r\n", "+OK\r\n", "+strong_databases:all\r\n"]);
-        call(&mut session, "SELECT 1").expect("it answers");
-        (0..2).for_each(|_| session.fetch_levels());
-        assert_eq!(session.prompt(), format!("{}[1]> ", session.targets));
     }
 
     #[test]

@@ -210,12 +210,6 @@ impl Connection {
         }
     }
 
-    /// Asks a node whether databases 1 and 2 are strong. `None` if the user may not run INFO.
-    pub fn all_databases_strong(&mut self) -> io::Result<Option<bool>> {
-        let info = self.call(&["INFO", "strong"])?;
-        Ok(info.text().map(|_| info.info_field("strong_databases") == Some("all")))
-    }
-
     /// Sends encoded requests.
     pub fn send(&mut self, requests: &[u8]) -> io::Result<()> {
         let stream = self.reader.get_mut();

@@ -7,9 +7,12 @@ use std::{
     io,
 };
 
-use base::shards::ShardId;
+use base::{record::Db, shards::ShardId};
 
-use crate::{connection::Connection, replies::ShardList, target::Target, value::Value};
+use crate::{
+    connection::Connection, destination::Destination, replies::ShardList, target::Target,
+    value::Value,
+};
 
 /// The fields of a reply to INFO, by name.
 #[derive(Clone, Debug)]
@@ -67,6 +70,30 @@ impl Info {
     pub fn keyspace(&self) -> BTreeMap<u64, u64> {
         let keys = |db| Some((db, self.part(&format!("db{db}"), "keys")?));
         self.numbered("db").filter_map(keys).filter(|(_, keys)| *keys > 0).collect()
+    }
+
+    /// Whether this is a node whose [numbers 1 and 2](crate::numbers) are closed.
+    pub fn has_closed_numbers(&self) -> bool {
+        self.field("strong_databases") == Some("default")
+    }
+
+    /// Returns the number of keys at each level that has some, by the number that selects it. Only a node has levels.
+    pub fn levels(&self) -> BTreeMap<u64, u64> {
+        let keys = |(number, level): (u64, Db)| {
+            let listed = self.part(&format!("db{number}"), "keys");
+            Some((number, listed.or_else(|| self.number(&format!("keys_{}", level.name())))?))
+        };
+        let levels =
+            Destination::LEVELS.into_iter().filter(|_| self.0.contains_key("quorate_version"));
+        levels.filter_map(keys).filter(|(_, keys)| *keys > 0).collect()
+    }
+
+    /// Like [`Self::keyspace`], without the levels of a node.
+    pub fn strong_keyspace(&self) -> BTreeMap<u64, u64> {
+        let (mut keyspace, levels) = (self.keyspace(), self.levels());
+        let is_old_level = |db| self.has_closed_numbers() && matches!(db, 1 | 2);
+        keyspace.retain(|db, _| !levels.contains_key(db) && !is_old_level(*db));
+        keyspace
     }
 
     /// Returns the state of a node: "voting", "recovering" or "not formed".
@@ -135,6 +162,16 @@ mod tests {
              slots_led_by_n2:0\nslots_led_by_n3:0\nslots_led_by_n10:0",
         );
         assert_eq!(info.members(), ["a:1", "b:1", "[::1]:1"]);
+    }
+
+    #[test]
+    fn only_a_node_has_levels() {
+        let keyspace = "db0:keys=7\ndb1:keys=1\ndb1001:keys=3\n";
+        let node = Info::parse(&format!("{keyspace}quorate_version:1\nkeys_eventual:4"));
+        assert_eq!(node.levels(), BTreeMap::from([(1001, 3), (1002, 4)]));
+        assert_eq!(node.strong_keyspace(), BTreeMap::from([(0, 7), (1, 1)]));
+        let redis = Info::parse(keyspace);
+        assert_eq!((redis.levels().len(), redis.strong_keyspace().len()), (0, 3));
     }
 
     #[test]

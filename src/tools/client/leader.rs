@@ -7,7 +7,10 @@ use tool::{
     output::{duration, escape_controls},
 };
 
-use crate::{ConnectOptions, Connection, Retry, Target, Targets, Value};
+use crate::{
+    ConnectOptions, Connection, Info, Retry, Target, Targets, Value, destination::Destination,
+    numbers,
+};
 
 /// A node that does not answer for this long is given up for another one. The timeout grows by the time for which
 /// requests have been failing, so that a batch which really takes long gets through.
@@ -155,11 +158,17 @@ impl<'a> LeaderClient<'a> {
         Err(Failure::Remote(format!("{nodes} refused {request}: {}", escape_controls(error))))
     }
 
-    /// Returns the number of keys in the database with this number or name.
+    /// Returns the number of keys in the database with this number or name. One that is closed has none.
     pub fn count_keys(&mut self, db: impl std::fmt::Display) -> Result<u64, Failure> {
+        let db = db.to_string();
+        if Destination::parse(&db).is_some_and(Destination::may_be_closed)
+            && Info::of(&self.request(&numbers::QUESTION)?).has_closed_numbers()
+        {
+            return Ok(0);
+        }
         // A new connection would count database 0, so both requests are repeated together.
         loop {
-            self.call(&["SELECT", &db.to_string()])?;
+            self.call(&["SELECT", &db])?;
             match self.try_call(&["DBSIZE"]) {
                 Ok(Value::Integer(count)) => {
                     self.note_success();

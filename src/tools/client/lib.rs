@@ -12,11 +12,13 @@
 //! | [`loader::Loader`] | the pipelined, resumable writing of keys, for `restore` and `import` |
 
 mod connection;
+mod destination;
 mod framing;
 mod info;
 mod json;
 mod leader;
 pub mod loader;
+pub mod numbers;
 mod options;
 mod remote;
 mod retry;

@@ -29,8 +29,10 @@ pub(crate) struct LeftOut {
     pub(crate) libraries: u64,
     /// Number of left-out keys that exist at the source, and that no flag excludes.
     wanted: u64,
-    /// The warnings about what may be missing, and can't be counted.
-    warnings: Vec<String>,
+    /// What else the user has asked for and does not get.
+    missing: Vec<String>,
+    /// The warnings about what may be missing, on which `--strict` fails.
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Default)]
@@ -72,16 +74,28 @@ impl LeftOut {
         self.warnings.push(text);
     }
 
-    /// Describes what `--strict` fails on.
-    pub(crate) fn skipped(&self, wants_libraries: bool) -> Vec<String> {
-        let mut skipped = self.warnings.clone();
+    /// Records that something which can't be counted is left out, although the user has asked for it.
+    pub(crate) fn on_missing(&mut self, text: String) {
+        self.missing.push(text);
+    }
+
+    /// Describes what is left out although no flag excludes it.
+    pub(crate) fn missing(&self, wants_libraries: bool) -> Vec<String> {
+        let mut missing = self.missing.clone();
         if self.wanted > 0 {
-            skipped.push(format!("{} left out", keys(self.wanted)));
+            missing.push(format!(
+                "{} left out; --db chooses and maps databases, and --skip-unsupported accepts keys that can't be \
+                 stored",
+                keys(self.wanted)
+            ));
         }
         if wants_libraries && self.libraries > 0 {
-            skipped.push(format!("libraries of functions left out: {}", self.libraries));
+            missing.push(format!(
+                "libraries of functions left out: {}; --skip-functions accepts that",
+                self.libraries
+            ));
         }
-        skipped
+        missing
     }
 
     fn count(&mut self, reason: &str, count: u64) -> &mut ReasonCount {

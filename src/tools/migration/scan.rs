@@ -70,6 +70,16 @@ pub(crate) struct Server {
     db: u64,
 }
 
+/// The outcome of SELECT.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Selected {
+    /// The user may not select the database.
+    Denied,
+    /// The server has no such database.
+    Missing,
+    Yes,
+}
+
 impl Server {
     pub(crate) fn connect(target: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
         let remote = Remote::open_unchecked(target, options, BUSY_TIMEOUT)?;
@@ -161,12 +171,25 @@ impl Server {
         Ok(reply.error().is_none().then_some(reply))
     }
 
-    /// Selects a database. Returns false if the server has no such database, or the user may not select it.
-    pub(crate) fn select(&mut self, db: u64) -> Result<bool, Failure> {
-        if db != self.db && self.remote.request(&["SELECT", &db.to_string()])?.error().is_none() {
-            self.db = db;
+    /// Selects a database, if the server has it and the user may.
+    pub(crate) fn select(&mut self, db: u64) -> Result<Selected, Failure> {
+        if db != self.db
+            && let Some(error) = self.remote.request(&["SELECT", &db.to_string()])?.error()
+        {
+            return Ok(if error.starts_with("NOPERM") {
+                Selected::Denied
+            } else {
+                Selected::Missing
+            });
         }
-        Ok(db == self.db)
+        self.db = db;
+        Ok(Selected::Yes)
+    }
+
+    /// Returns the number of keys in the selected database, or `None` if the server refuses to count them.
+    pub(crate) fn count_keys(&mut self) -> Result<Option<u64>, Failure> {
+        let Value::Integer(count) = self.remote.request(&["DBSIZE"])? else { return Ok(None) };
+        Ok(count.try_into().ok())
     }
 
     fn must_select(&mut self, db: u64) -> Result<(), Failure> {

@@ -3,7 +3,8 @@
 //! INFO has most of the information, but a read-only user may not run it. HELLO needs no permission, and shows whether
 //! the server is a replica. Each message returned here continues a sentence that begins with the server's name.
 
-use client::Info;
+use base::record::Version;
+use client::{Info, loader::Destination};
 use data::rdb::Newest;
 use tool::output::escape_controls;
 
@@ -29,7 +30,23 @@ impl SourceState {
 
     /// Returns the number and the key count of each database that has keys. Empty without INFO.
     pub(crate) fn databases(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.info.iter().flat_map(Info::keyspace)
+        self.info.iter().flat_map(|info| {
+            let mut all = info.keyspace();
+            all.extend(info.levels());
+            all
+        })
+    }
+
+    /// Whether the server is a node that has no keys under this number, and would refuse it.
+    pub(crate) fn is_closed(&self, db: u64) -> bool {
+        Destination::of_number(db).is_some_and(Destination::may_be_closed)
+            && self.info.as_ref().is_some_and(Info::has_closed_numbers)
+            && self.databases().all(|(listed, _)| listed != db)
+    }
+
+    /// Returns the highest version that a quorate node has assigned.
+    pub(crate) fn highest_version(&self) -> Option<Version> {
+        u128::from_str_radix(self.field("highest_version")?, 16).ok().map(Version::from_bits)
     }
 
     /// Returns the number of function libraries. `None` without INFO.
@@ -82,8 +99,7 @@ impl SourceState {
         self.is_cluster || self.field("cluster_enabled") == Some("1")
     }
 
-    /// Returns whether the server is a quorate node. INFO is checked too, because only earlier releases may give that
-    /// name in HELLO.
+    /// Returns whether the server is a quorate node. INFO is checked too, because a node calls itself Redis in HELLO.
     pub(crate) fn is_quorate(&self) -> bool {
         self.reports_quorate || self.field("quorate_version").is_some()
     }

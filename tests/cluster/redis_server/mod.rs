@@ -249,6 +249,54 @@ fn requests_that_would_have_no_effect_are_refused() {
 }
 
 #[test]
+fn every_write_is_synced_unless_the_configuration_says_otherwise() {
+    for (flags, expected) in [
+        ("", "always"),
+        ("--appendonly yes", "always"),
+        ("--appendonly no --appendfsync everysec", "always"),
+        ("--appendonly yes --appendfsync everysec", "everysec"),
+        ("--fsync everysec", "everysec"),
+    ] {
+        let place = Place::new();
+        let _server = place.start(flags);
+        let mut client = Client::connect(place.port);
+        client.ask("CONFIG GET appendfsync");
+        assert_eq!(client.line().expect("a value").as_deref(), Some(expected), "{flags}");
+    }
+}
+
+#[test]
+fn no_dump_is_saved_without_the_keys_of_a_level() {
+    let place = Place::new();
+    let _server = place.start("");
+    assert_eq!(place.ask("SELECT quorum; SET session v"), "OK; OK");
+    assert!(place.ask("SAVE").contains("quorate backup") && !place.path("dump.rdb").exists());
+    assert_eq!(place.ask("SELECT quorum; DEL session; SAVE"), "OK; 1; OK");
+}
+
+#[test]
+fn the_files_of_redis_are_imported_only_beside_an_empty_archive() {
+    let (place, flags) = (Place::new(), "--appendonly yes --archive archive");
+    fs::create_dir(place.path("archive")).unwrap();
+    let put_old_file = || place.write("appendonly.aof", &append_only("SET invoice 1"));
+    put_old_file();
+    let server = place.start(flags);
+    assert_eq!(place.ask("INCR invoice"), "2");
+    stop(server);
+
+    for entry in fs::read_dir(&place.folder).unwrap().flatten() {
+        if entry.file_name() != "archive" {
+            fs::remove_dir_all(entry.path()).or_else(|_| fs::remove_file(entry.path())).unwrap();
+        }
+    }
+    put_old_file();
+    place.expect_refusal(flags, "has data, which may be newer");
+    fs::remove_file(place.path("appendonly.aof")).unwrap();
+    let _server = place.start(flags);
+    Client::connect(place.port).wait_for("GET invoice", "2");
+}
+
+#[test]
 fn a_server_that_accepts_members_keeps_and_syncs_its_data() {
     let place = Place::new();
     place.write("secret", &quorate(&["secret"]).stdout);

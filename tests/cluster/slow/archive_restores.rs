@@ -20,7 +20,6 @@ use crate::{
     shard_backups::{add, wait_for_shards},
 };
 
-const AUTOMATIC: &str = "--restore-if-empty";
 const LIBRARY: &str =
     r##""#!lua name=NAME\nredis.register_function('NAME', function() return 7 end)""##;
 
@@ -39,7 +38,7 @@ fn check(nodes: &Nodes, node: usize, requests: &[&str]) {
     }
 }
 
-fn fill(nodes: &Nodes, db: u8, count: usize) {
+fn fill(nodes: &Nodes, db: impl std::fmt::Display, count: usize) {
     let requests = (0..count).map(|number| format!("SET key{number} {db}\n"));
     let requests = Vec::from_iter([format!("SELECT {db}\n")].into_iter().chain(requests));
     assert!(nodes.client(0).pipeline(&requests).iter().all(|reply| reply == "OK"));
@@ -133,7 +132,7 @@ fn a_cluster_comes_back_whole_and_can_be_restored_again() {
         &nodes,
         0,
         &[
-            "SELECT 1",
+            "SELECT quorum",
             "SET weak v",
             "ACL SETUSER app on >pw ~* +@all",
             "CONFIG SET notify-keyspace-events Kl",
@@ -162,7 +161,7 @@ fn a_cluster_comes_back_whole_and_can_be_restored_again() {
             check(
                 &nodes,
                 node,
-                &["SELECT 4", "DBSIZE = 1", "GET swapped = v", "SELECT 1", "GET weak = v"],
+                &["SELECT 4", "DBSIZE = 1", "GET swapped = v", "SELECT quorum", "GET weak = v"],
             );
         }
         assert!(nodes.client(1).ask("FCALL gone 0").starts_with("ERR"));
@@ -287,7 +286,7 @@ fn a_restored_cluster_does_not_replace_one_that_has_run_on() {
         2,
         &["several clusters"],
     );
-    let started = quorate(&[original.args(0), vec![AUTOMATIC.to_owned()]].concat());
+    let started = quorate(&original.args(0));
     expect_refusal(&started, 2, &["several clusters"]);
     restore(&mut original, &archive, &["--cluster", &wanted]);
     check(&original, 0, &["GET who = original"]);
@@ -296,7 +295,7 @@ fn a_restored_cluster_does_not_replace_one_that_has_run_on() {
 #[test]
 fn an_archived_drill_at_other_addresses_does_not_replace_an_idle_cluster() {
     let (_folder, archive) = new_archive();
-    let mut original = Nodes::start_with(1, &["--archive", &archive, AUTOMATIC]);
+    let mut original = Nodes::start_with(1, &["--archive", &archive]);
     let mut drill = Nodes::prepare(1, &[]);
     check(&original, 0, &["SET who original"]);
     let wanted = identity(&original);
@@ -307,7 +306,7 @@ fn an_archived_drill_at_other_addresses_does_not_replace_an_idle_cluster() {
     lose_disks(&mut drill);
     move_copies(&apart, &archive);
     expect_refusal(&quorate(&original.args(0)), 2, &["drill", &wanted]);
-    [&format!("--archive={archive}"), AUTOMATIC].into_iter().for_each(|flag| drill.add_flag(flag));
+    drill.add_flag(&format!("--archive={archive}"));
     drill.start_all();
     check(&drill, 0, &["GET who = drill"]);
     lose_disks(&mut drill);
@@ -327,8 +326,7 @@ fn check_drills(
     command: &dyn Fn(&[String]) -> Command,
     count_copies: &dyn Fn() -> usize,
 ) {
-    let [mut production, mut drill] =
-        [(); 2].map(|()| Nodes::prepare(1, &["--archive", archive, AUTOMATIC]));
+    let [mut production, mut drill] = [(); 2].map(|()| Nodes::prepare(1, &["--archive", archive]));
     let start = |nodes: &mut Nodes| {
         nodes.adopt(0, Process::spawn(command(&nodes.args(0))));
         wait_for_strong(nodes.ports[0]);
@@ -383,7 +381,7 @@ fn a_drill_at_other_addresses_writes_nothing_into_s3() {
 #[test]
 fn a_drill_at_the_addresses_of_production_does_not_disable_its_restore() {
     let (_folder, archive) = new_archive();
-    let mut nodes = Nodes::start_with(1, &["--archive", &archive, AUTOMATIC]);
+    let mut nodes = Nodes::start_with(1, &["--archive", &archive]);
     check(&nodes, 0, &["SET who production"]);
     stop(&mut nodes, 0);
     fs::rename(data(&nodes), path(&nodes, "production")).unwrap();
@@ -419,7 +417,7 @@ fn a_cluster_keeps_its_archive_when_it_moves_with_its_disk() {
 #[test]
 fn no_node_starts_on_a_restore_that_was_killed() {
     let (_folder, archive) = new_archive();
-    let mut nodes = Nodes::start_with(1, &["--archive", &archive, AUTOMATIC]);
+    let mut nodes = Nodes::start_with(1, &["--archive", &archive]);
     let (file, directory) = (path(&nodes, "backup"), data(&nodes));
     check(&nodes, 0, &["SET k v"]);
     run(&["backup", "--from", &address(&nodes), &file]);
@@ -445,7 +443,7 @@ fn no_node_starts_on_a_restore_that_was_killed() {
 #[test]
 fn members_with_archives_of_their_own_wait_until_those_are_put_together() {
     let (archives, (_folder, empty)) = ([(); 3].map(|()| new_archive()), new_archive());
-    let mut nodes = Nodes::prepare(3, &[AUTOMATIC]);
+    let mut nodes = Nodes::prepare(3, &[]);
     let args = [0, 1, 2].map(|node| nodes.args(node));
     let start = |node: usize, archive: &str| {
         Process::start(&[args[node].clone(), vec![format!("--archive={archive}")]].concat())
@@ -483,9 +481,8 @@ fn members_with_archives_of_their_own_wait_until_those_are_put_together() {
 #[test]
 fn a_standby_comes_back_open_only_if_it_was_promoted() {
     let [(_near, near), (_far, far)] = [(); 2].map(|()| new_archive());
-    let mut source = Nodes::start_with(1, &["--archive", &near, AUTOMATIC]);
-    let mut standby =
-        Nodes::prepare(3, &["--archive", &far, AUTOMATIC, "--standby-of", &address(&source)]);
+    let mut source = Nodes::start_with(1, &["--archive", &near]);
+    let mut standby = Nodes::prepare(3, &["--archive", &far, "--standby-of", &address(&source)]);
     let wait_for_copy = |nodes: &Nodes| {
         wait_until("a copy", || {
             quorate(&["status", &address(nodes)]).stdout.contains("copy       at most")
@@ -526,7 +523,7 @@ fn a_standby_comes_back_open_only_if_it_was_promoted() {
 #[test]
 fn a_cluster_that_is_set_back_to_a_backup_continues_its_archive() {
     let (_folder, archive) = new_archive();
-    let mut nodes = Nodes::start_with(1, &["--archive", &archive, AUTOMATIC]);
+    let mut nodes = Nodes::start_with(1, &["--archive", &archive]);
     let file = path(&nodes, "backup");
     check(&nodes, 0, &["SET saved v"]);
     run(&["backup", "--from", &address(&nodes), &file]);
@@ -577,7 +574,7 @@ fn nodes_restore_only_when_all_are_empty_and_the_archive_can_be_read() {
     let (folder, _) = new_archive();
     let [archive, away] = ["archive", "away"].map(|name| folder.path().join(name));
     fs::create_dir(&archive).unwrap();
-    let mut nodes = Nodes::start_with(3, &["--archive", archive.to_str().unwrap(), AUTOMATIC]);
+    let mut nodes = Nodes::start_with(3, &["--archive", archive.to_str().unwrap()]);
     check(&nodes, 0, &["SET k v", "ACL SETUSER app on >pw ~* +@all"]);
     let first = identity(&nodes);
     (0..3).for_each(|node| stop(&mut nodes, node));
@@ -606,9 +603,9 @@ fn nodes_restore_only_when_all_are_empty_and_the_archive_can_be_read() {
 #[test]
 fn shards_come_back_by_themselves_or_as_one_cluster() {
     let (_folder, archive) = new_archive();
-    let flags = ["--archive", &archive, AUTOMATIC];
+    let flags = ["--archive", &archive];
     let mut first = Nodes::start_with(1, &flags);
-    [0, 1].into_iter().for_each(|db| fill(&first, db, 100));
+    ["0", "quorum"].into_iter().for_each(|db| fill(&first, db, 100));
     check(&first, 0, &["ACL SETUSER app on >pw ~* +@all", "ACL SETUSER old on >pw"]);
     stop(&mut first, 0);
     first.start_all();
@@ -626,7 +623,7 @@ fn shards_come_back_by_themselves_or_as_one_cluster() {
             1,
             &["AUTH app pw", &format!("INCR a = {round}"), &format!("INCR b = {round}")],
         );
-        check(&second, 2, &["DBSIZE = 102", "SELECT 1", "DBSIZE = 100"]);
+        check(&second, 2, &["DBSIZE = 102", "SELECT quorum", "DBSIZE = 100"]);
         check(&first, 0, &[&format!("ACL DELUSER old = {}", 2 - round)]);
         assert!(second.client(1).ask("AUTH old pw").starts_with("WRONGPASS"));
         assert!(!has_problem(&first) && !has_problem(&second));
@@ -639,7 +636,14 @@ fn shards_come_back_by_themselves_or_as_one_cluster() {
         check(
             nodes,
             0,
-            &["AUTH app pw", "DBSIZE = 102", "GET a = 2", "GET b = 2", "SELECT 1", "DBSIZE = 100"],
+            &[
+                "AUTH app pw",
+                "DBSIZE = 102",
+                "GET a = 2",
+                "GET b = 2",
+                "SELECT quorum",
+                "DBSIZE = 100",
+            ],
         );
     }
 }
@@ -726,7 +730,7 @@ fn archives_and_backup_files_are_restored_from_s3() {
         assert_eq!(outcome.code, Some(0), "{args:?}: {}", outcome.stderr);
         serde_json::from_str::<Json>(&outcome.stdout).unwrap()
     };
-    let mut nodes = Nodes::prepare(3, &["--archive", archive, AUTOMATIC]);
+    let mut nodes = Nodes::prepare(3, &["--archive", archive]);
     for round in 1..=3 {
         let all = [0, 1, 2].map(|node| Process::spawn(minio.command(&nodes.args(node))));
         all.into_iter().enumerate().for_each(|(node, process)| nodes.adopt(node, process));

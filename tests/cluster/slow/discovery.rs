@@ -148,12 +148,11 @@ fn a_removed_directory_prevents_a_founding_but_joins_a_later_cluster() {
 }
 
 #[test]
-fn any_founder_with_the_setting_restores_the_archive() {
+fn empty_founders_restore_the_archive() {
     let archive = tempfile::tempdir().unwrap();
     let mut fleet = Fleet::found(3, &["--archive", archive.path().to_str().unwrap()]);
     let (all, list) = (fleet.ports[..3].to_vec(), names(&fleet.ports[..3]));
-    let rounds = [(&all[2..], false), (&all[1..], true), (&all[..], true)];
-    for (round, (restoring, joins)) in rounds.into_iter().enumerate() {
+    for (round, joins) in [false, true].into_iter().enumerate() {
         let mut client = Client::connect(all[0]);
         client.wait_for(&format!("SET round {round}"), "OK");
         for port in &all {
@@ -163,7 +162,6 @@ fn any_founder_with_the_setting_restores_the_archive() {
         }
         for port in &all {
             let mut flags = vec!["--peers", &list];
-            flags.extend(restoring.contains(port).then_some("--restore-if-empty"));
             if joins {
                 flags.extend(["--join", &list]);
             }

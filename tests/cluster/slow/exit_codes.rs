@@ -130,11 +130,14 @@ fn the_eviction_of_other_keys_is_no_failure() {
 }
 
 #[test]
-fn a_strict_import_fails_on_what_no_flag_excludes() {
+fn an_import_fails_on_what_no_flag_excludes() {
     let nodes = Nodes::start(1);
     let (to, file) = (address(&nodes), fixture("rdb/redis-8.8"));
-    expect_skip(&["import", &file, "--to", &to], "3 keys left out");
-    expect_skip(&["import", &file, "--dry-run"], "3 keys left out");
+    for target in [&["--to", &to][..], &["--dry-run"]] {
+        let import = [&["import", &file], target].concat();
+        expect_refusal(&quorate(&import), 1, &["3 keys left out"]);
+        run(&[&import[..], &["--skip-unsupported"]].concat());
+    }
     run(&["import", &file, "--to", &to, "--strict", "--db", "5", "--skip-functions"]);
     let expired = path(&nodes, "expired.rdb");
     fs::write(&expired, b"REDIS0004\xfd\x01\x00\x00\x00\x00\x01k\x01v\xff").unwrap();
@@ -151,10 +154,9 @@ fn a_strict_import_fails_on_what_no_flag_excludes() {
     ask(redis.port, "ACL SETUSER admin >new").unwrap();
     expect_skip(&[&import[..], &["--copy-users"]].concat(), "user admin is not copied");
     let reader = format!("redis://reader:sesame@127.0.0.1:{}", redis.port);
-    expect_skip(&["import", &reader, "--to", &to], "refuses INFO");
+    expect_skip(&["import", &reader, "--to", &to, "--db", "0"], "refuses INFO");
     ask(redis.port, "MOVE a 1").unwrap();
-    expect_skip(&import, "1 key left out");
-    run(&[&import[..], &["--strict", "--db", "0"]].concat());
+    run(&[&import[..], &["--strict"]].concat());
 }
 
 #[test]
@@ -167,7 +169,8 @@ fn strict_backups_and_restores_fail_on_missing_shards_and_users() {
     let restore = ["restore", &whole, "--to", &at];
     expect_skip(&restore, "users");
     run(&[&restore[..], &["--skip-users", "--strict"]].concat());
-    expect_skip(&[&restore[..], &["--dry-run", "--into-db", "2"]].concat(), "would refuse 1 key");
+    let into_level = quorate(&[&restore[..], &["--dry-run", "--into-db", "eventual"]].concat());
+    expect_refusal(&into_level, 1, &["would refuse 1 key"]);
 
     let directory = first.directory(0).display().to_string();
     expect_refusal(&quorate(&["backup", &directory, &part, "--strict"]), 1, &["only a part"]);

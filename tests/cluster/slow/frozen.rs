@@ -10,7 +10,7 @@ const COMMANDS: [&str; 9] = [
     "cli NODES SET a 1",
     "top NODES --once -i 0.1",
     "members NODES",
-    "backup --from NODES --db 0,1 DIR/new.backup",
+    "backup --from NODES --db strong,quorum DIR/new.backup",
     "restore DIR/old.backup --to NODES",
     "import DIR/empty.rdb --to NODES",
     "bench NODES -N 20 -c 2 --keys 5",

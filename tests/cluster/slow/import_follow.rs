@@ -250,14 +250,15 @@ fn what_would_lose_data_is_refused_before_the_target_changes() {
         return;
     }
     let nodes = Nodes::start(1);
-    let (redis, mut client) = (Redis::start(nodes.data.path(), FLAGS), nodes.client(0));
-    redis.ask("SET a 1\nACL SETUSER reader on >sesame ~* +@all -psync\nSELECT 1\nSET b 1");
+    let (redis, mut client) =
+        (Redis::start(nodes.data.path(), &format!("{FLAGS} --databases 32")), nodes.client(0));
+    redis.ask("SET a 1\nACL SETUSER reader on >sesame ~* +@all -psync\nSELECT 20\nSET b 1");
     client.ask("SET own 1");
     let (to, source) = (address(&nodes), redis.url(""));
     for (source, flags, code, why) in [
         (&source, "--db 0", 2, "is not empty"),
-        (&source, "--replace-all", 2, "uses database 1"),
-        (&source, "--replace-all --db 1=1", 2, "only to strong databases"),
+        (&source, "--replace-all", 2, "uses database 20"),
+        (&source, "--replace-all --db 1=quorum", 2, "only to strong databases"),
         (&redis.url("reader"), "--replace-all --db 0", 2, "without --follow"),
         (&format!("redis://{to}"), "--replace-all", 2, "can't follow itself"),
     ] {

@@ -18,7 +18,6 @@ use crate::{
 };
 
 const PRODUCTION: &str = include_str!("../../../docs/operate/production-cluster.md");
-const ALL_STRONG: [&str; 2] = ["--strong-databases", "auto"];
 
 /// The commands of a page that have not been replayed yet, with local addresses in place of its host names.
 struct Page {
@@ -131,7 +130,7 @@ fn the_move_page_leads_to_quorate_and_back() {
     if !installed("redis-server") || !installed("redis-cli") {
         return;
     }
-    let (nodes, redis) = (Nodes::start_with(3, &ALL_STRONG), Redis::start(""));
+    let (nodes, redis) = (Nodes::start(3), Redis::start(""));
     let (old, new) = (redis.port, nodes.ports[0]);
     let hosts = [("redis1", old), ("db1", new), ("db2", nodes.ports[1]), ("db3", nodes.ports[2])];
     let mut page = Page::read("move/from-redis.md", &hosts);
@@ -267,7 +266,7 @@ fn import_switches_regions_and_survives_the_loss_of_one() {
         quorate cli db1:9000 FOLLOW STATUS
         quorate cli db1:9000 FOLLOW STOP
         ```";
-    let [near, mut far] = [(); 2].map(|()| Nodes::start_with(1, &ALL_STRONG));
+    let [near, mut far] = [(); 2].map(|()| Nodes::start(1));
     let ports = [near.ports[0], far.ports[0]];
     let mut page = Page::of(COMMANDS.to_owned(), &[("db1", ports[0]), ("far1", ports[1])]);
     let writer = Writer::start("RPUSH", "jobs", ports);

@@ -129,14 +129,15 @@ fn a_refused_login_is_a_problem_at_each_member_and_is_not_logged() {
     }
 }
 
-/// The fixture has two runs and a checkpoint, with the keys `a`, `b` and `c`, the key `weak` of database 2, and a user.
+/// The fixture has two runs and a checkpoint, with the keys `a`, `b` and `c`, the key `weak` at the eventual level, and
+/// a user.
 #[test]
 fn format_1_is_restored_and_each_missing_or_damaged_object_is_named() {
     let Some(minio) = Minio::start() else { return };
     let (client, objects) = (minio.client(), upload(&minio, "s3-archive-1.tar.gz"));
     let check = |nodes: Nodes| {
         let mut client = nodes.client(0);
-        let requests = ["EXISTS a b c", "ACL DELUSER app", "SELECT 2", "EXISTS weak"];
+        let requests = ["EXISTS a b c", "ACL DELUSER app", "SELECT eventual", "EXISTS weak"];
         assert_eq!(requests.map(|request| client.ask(request)), ["3", "1", "OK", "1"]);
     };
     check(restore(&minio, ARCHIVE).unwrap());

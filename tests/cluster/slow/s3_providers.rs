@@ -185,7 +185,7 @@ fn a_store_that_is_too_slow_for_the_newest_manifest_is_no_damage() {
 #[test]
 fn a_first_start_waits_for_a_busy_store() {
     let store = MockS3::start();
-    let mut nodes = start(&store, 1, &["--restore-if-empty"]);
+    let mut nodes = start(&store, 1, &[]);
     (0..2).for_each(|round| upload(&store, &nodes, &format!("value-{round}")));
     stop(&mut nodes);
     fs::remove_dir_all(nodes.directory(0)).unwrap();

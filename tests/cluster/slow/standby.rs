@@ -65,7 +65,7 @@ fn a_promotion_brings_over_users_settings_scripts_and_versions() {
     let standby = standby_of(&source, 1);
     send(&standby, "AUTH gone old");
     send(&source, "ACL SETUSER shop >new <old; CONFIG SET notify-keyspace-events Ex");
-    send(&source, "STRONGDATABASES all; SELECT 1; SET one 1");
+    send(&source, "SELECT 1; SET one 1");
     assert_eq!(source.client(0).ask("ACL DELUSER gone"), "1");
     let hash = source.client(0).ask("SCRIPT LOAD return(7)");
     run(&["promote", &address(&standby, 0)], 0, "none was lost");
@@ -88,6 +88,33 @@ fn a_promotion_brings_over_users_settings_scripts_and_versions() {
         assert!(new.client(0).ask("VERSION lock") > token);
         old.wait_for_value("lock", "3");
     }
+}
+
+#[test]
+fn keys_at_the_levels_stay_behind_only_on_request() {
+    let source = Nodes::start(1);
+    send(&source, "SET k 1; SELECT eventual; SET session 1");
+    let (standby, copy) = (standby_of(&source, 1), Nodes::start(1));
+    run(&["promote", &address(&standby, 0)], 2, "1 key at the levels");
+    send(&source, "SET k 2");
+    run(&["promote", &address(&standby, 0), "--skip-levels"], 0, "none was lost");
+    assert_eq!(standby.client(0).ask("GET k"), "2");
+
+    send(&standby, "SELECT quorum; SET session 1");
+    let _follower = follow(&url(standby.ports[0]), &copy, &[]);
+    copy.wait_for_value("k", "2");
+    let cut_over = [
+        "import",
+        &url(standby.ports[0]),
+        "--cut-over",
+        "--to",
+        &address(&copy, 0),
+        "--max-pause=10s",
+    ];
+    run(&cut_over, 2, "--skip-levels");
+    send(&standby, "SET k 3");
+    run(&[&cut_over[..], &["--skip-levels"]].concat(), 0, "takes writes");
+    assert_eq!(copy.client(0).ask("GET k"), "3");
 }
 
 #[test]

@@ -205,8 +205,23 @@ fn keys_that_were_written_again_are_no_success_and_their_old_values_can_be_had()
     merge.for_each(|line| drop(client.ask(&line.replace("15", "14").replace("tags", "tags*"))));
     check(&mut client, &[("SCARD tags*", "4")]);
     assert_eq!(counts(&undo(&nodes, &["--match", "tags*"])), [0, 0, 1, 0]);
-    // A string is named too, but is no failure.
-    let notes = undo(&nodes, &["--match", "counter"])["notes"].to_string();
+    let (_, error) = undo_incomplete(&nodes, &["--match", "counter"]);
+    assert!(error.contains("1 key is not back"), "{error}");
+}
+
+#[test]
+fn a_replaced_string_is_no_failure_but_a_flushed_level_is() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    let level = [("SELECT quorum", "OK"), ("SET session v", "OK"), ("SELECT 0", "OK")];
+    check(&mut client, &level);
+    check(
+        &mut client,
+        &[("MSET page old name ann", "OK"), ("FLUSHALL", "OK"), ("SET page new", "OK")],
+    );
+    expect_refusal(&quorate(&["undo", &address(&nodes), "--yes"]), 1, &["have no history"]);
+    check(&mut client, &[("GET name", "ann"), ("GET page", "new")]);
+    let notes = undo(&nodes, &["--only-db", "0"])["notes"].to_string();
     assert!(notes.contains("1 key is not back") && notes.contains("--into-db"), "{notes}");
 }
 

@@ -12,7 +12,6 @@ use clap::{Args, ValueEnum};
 use data::messages::Events;
 use os::{DataOptions, SpillSettings, config::Fsync};
 
-
 #[derive(Debug, Args)]
 pub(crate) struct NodeFlags {
     /// Listen on this port of localhost; with 0 the system picks one

@@ -26,7 +26,7 @@ use crate::{
         PREFETCH_MAX,
         strong::{
             Following, PARTIAL_POSITION, POSITION_SIZE_MAX, Prefetched, STREAM_NAME_SIZE_MAX,
-            STREAMS_MAX, StrongDb,
+            STREAMS_MAX, StrongDb, VERSIONS_STREAM,
         },
     },
 };
@@ -55,6 +55,9 @@ pub(super) fn apply(
     let (stream, expected, new) = (word(args, 3), word(args, 4), word(args, 5));
     if slot_of(args, tx.peek_tables().keys.slots()).is_none() {
         return reply.error(BAD_SLOT);
+    }
+    if !tx.following().is_on() && stream == VERSIONS_STREAM.as_bytes() {
+        return raise_alone(tx, args, reply);
     }
     if let Err(error) = check_position(tx, [stream, expected, new], "POSITION") {
         return reply.error(error);
@@ -100,6 +103,24 @@ pub(super) fn apply(
             reply.error(error);
         }
     }
+}
+
+/// Runs FOLLOW APPLY at a shard that follows no source. That takes only a batch of one FOLLOW RAISE, for a restore.
+fn raise_alone(tx: &mut Tx<'_>, args: Args<'_>, reply: &mut ReplyWriter<'_>) {
+    let (payload, workspace) = (word(args, 6), &mut Workspace::new());
+    let first = resp::pipeline(payload, 1, &Limits::DEFAULT, workspace).next();
+    let only = first.filter(|(_, size)| args.len() == 7 && *size == payload.len());
+    let is_raise = |request: &Args<'_>| {
+        request.len() == 3
+            && word(*request, 0).eq_ignore_ascii_case(b"follow")
+            && word(*request, 1).eq_ignore_ascii_case(b"raise")
+    };
+    let Some(request) = only.map(|(request, _)| request).filter(is_raise) else {
+        return reply.error(NOT_FOLLOWING);
+    };
+    let Some(highest) = version(word(request, 2)) else { return reply.error(BAD_VERSION) };
+    tx.raise_versions(highest);
+    reply.ok();
 }
 
 /// Checks that a stream may go from the position `expected` to `new`. `code` is the error code for a mismatch.

@@ -19,6 +19,8 @@ pub const FILES_SOURCE: &str = "files";
 pub const PARTIAL_POSITION: &str = "copy:";
 /// The start of the name of a stream that does not concern the visible databases.
 pub const STAGED_STREAM: &str = "new:";
+/// The stream of a batch that only raises versions. It never has a position.
+pub const VERSIONS_STREAM: &str = "versions";
 /// The start of the name of the stream of a copy that follows keyspace events.
 pub const EVENTS_STREAM: &str = "events:";
 /// A source has this stream from when it hands over to its standby until it has begun to follow that.

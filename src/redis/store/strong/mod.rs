@@ -81,6 +81,7 @@ pub use features::{Feature, Features};
 pub use following::{
     EVENTS_STREAM, FENCE_STREAM, FILES_SOURCE, Following, PARTIAL_POSITION, POSITION_SIZE_MAX,
     SOURCE_SIZE_MAX, STAGED_STREAM, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing,
+    VERSIONS_STREAM,
 };
 pub use group::{Group, Peer, Role, share_an_address};
 pub use header::KeyHeader;

@@ -458,7 +458,7 @@ impl Node {
             Some(_) => self.strong.log().acknowledged().is_some(),
             None => self.strong.log().is_serving() && has_caught_up,
         };
-        if !self.strong.log().all_are_strong && self.has_keys_of_weaker_levels() {
+        if self.has_keys_of_weaker_levels() {
             Readiness::Never(HAS_WEAKER_KEYS)
         } else if self.tables.metadata.following().standing() == Standing::Copying {
             Readiness::Never("this cluster has no complete copy of its source")

@@ -14,11 +14,11 @@ use base::{
     shards::{ShardId, SlotSet},
     slot::{SLOTS_MAX, Slot},
 };
-use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Targets, Value};
-use data::store::{
-    Store,
-    strong::{Change, StrongDb},
+use client::{
+    BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Targets, Value,
+    loader::Destination,
 };
+use data::store::{Store, strong::Change};
 use log::Entry;
 use node::{
     backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Next, Piece},
@@ -66,7 +66,7 @@ struct Nodes {
     /// Number of members, including the missing ones.
     all: usize,
     quorum: usize,
-    /// Number of nodes that a copy of database 2 takes.
+    /// Number of nodes that a copy of the eventual level takes.
     eventual_needs: usize,
     slots: u32,
     /// Number of keys by database number, as reported by the first node.
@@ -81,7 +81,7 @@ struct Nodes {
 /// How complete the copy of a cluster is.
 pub(super) struct Copied {
     shards: usize,
-    /// The nodes that were not asked for database 2, because they are missing and it is empty at all others.
+    /// The nodes that were not asked for the eventual level, because they are missing and it is empty at all others.
     pub(super) unasked: BTreeSet<String>,
 }
 
@@ -180,7 +180,7 @@ pub(super) fn fetch_accounts(
     Err(no_backup(format!("no node provided the users ({})", missing.join("; "))))
 }
 
-/// Copies database 1 or 2 from all shards. A shard's records for a slot are used only if the shard owned the slot both
+/// Copies a level from all shards. A shard's records for a slot are used only if the shard owned the slot both
 /// before and after they were read, and the slot's ownership epoch is unchanged, so it has not moved away and back. A
 /// shard's flushes and tombstones don't apply to other shards, so only values are copied.
 fn copy_level(
@@ -237,7 +237,7 @@ fn copy_level(
 }
 
 impl Nodes {
-    /// Connects to the nodes that a copy needs. With database 2 these are all, unless it is empty at a majority.
+    /// Connects to the nodes that a copy needs. With the eventual level these are all, unless most have no key there.
     fn find_for(
         target: &Target,
         options: &ConnectOptions,
@@ -257,7 +257,7 @@ impl Nodes {
         if found_empty.is_ok() { Ok(nodes) } else { Self::find(target, options, true) }
     }
 
-    /// Returns the missing nodes, if the copy of database 2 does without them.
+    /// Returns the missing nodes, if the copy of the eventual level does without them.
     fn unasked(&self) -> Vec<String> {
         if self.eventual_needs < self.all { self.missing.clone() } else { Vec::new() }
     }
@@ -275,7 +275,8 @@ impl Nodes {
         if !(1..=SLOTS_MAX).contains(&slots) {
             return Err(failed(io::Error::other(format!("INFO reports {slots} slots"))));
         }
-        let keys = info.keyspace();
+        let mut keys = info.strong_keyspace();
+        keys.extend(info.levels());
         let all = info.members().len();
         // Learners may lack what a majority of the voters has.
         let quorum =
@@ -321,10 +322,12 @@ impl Nodes {
 
     /// Returns the approximate number of keys in the databases in `wanted`.
     fn keys_of(&self, wanted: &[Db]) -> u64 {
-        let level = |number| Db::new(number).filter(|_| !self.all_are_strong).unwrap_or(Db::STRONG);
-        let chosen =
-            StrongDb::all().map(StrongDb::number).filter(|db| wanted.contains(&level(*db)));
-        chosen.filter_map(|db| self.keys.get(&db.into()).copied()).fold(0, u64::saturating_add)
+        let level = |number| match Destination::of_number(number) {
+            Some(Destination::Level(level)) => level,
+            Some(Destination::Numbered(_)) | None => Db::STRONG,
+        };
+        let chosen = self.keys.iter().filter(|(db, _)| wanted.contains(&level(**db)));
+        chosen.fold(0, |total, (_, keys)| total.saturating_add(*keys))
     }
 
     /// Copies the snapshot of the strong databases from one node. If that fails, tries the next node, whose snapshot
@@ -448,7 +451,7 @@ impl Nodes {
             (
                 " of the eventual database",
                 needed,
-                "; start the missing nodes, or add --db 0,1 to save everything else",
+                "; start the missing nodes, or add --db strong,quorum to save everything else",
             )
         } else {
             ("", self.quorum, "")

@@ -65,10 +65,10 @@ pub(crate) struct Contents {
     accounts_size: usize,
     /// The newest extension that a change in any snapshot needs, even in an aborted one.
     extension: Option<Extension>,
-    /// Whether the cluster ran with `--strong-databases all`.
+    /// Whether the numbers 1 and 2 were open in the cluster.
     all_are_strong: bool,
-    /// Whether database 0 is stored as records, as releases before Raft store it.
-    has_old_table: bool,
+    /// The highest version in database 0, if that is stored as records, as releases before Raft store it.
+    old_table: Option<Version>,
     reader: BackupReader,
     parts: u64,
     /// Number of leading parts that belong to aborted snapshots and must be skipped.
@@ -90,7 +90,9 @@ impl Contents {
                 self.records += 1;
                 self.tombstones += u64::from(record.value.is_none());
                 self.keys[record.db.index()] += u64::from(record.value.is_some());
-                self.has_old_table |= record.db == Db::STRONG;
+                if record.db == Db::STRONG {
+                    self.old_table = self.old_table.max(Some(record.version));
+                }
                 self.digest = digest_with(self.digest, &record);
             }
             Entry::Flush { db, version } => {
@@ -104,7 +106,7 @@ impl Contents {
 
     /// Runs the checks that are possible only after the last entry.
     pub(crate) fn finish(&self) -> io::Result<()> {
-        if self.has_old_table && self.snapshot.is_some() {
+        if self.old_table.is_some() && self.snapshot.is_some() {
             return Err(invalid("it has database 0 twice, as records and as a snapshot"));
         }
         self.reader.finish().map_err(invalid)
@@ -131,8 +133,12 @@ impl Contents {
         keys
     }
 
-    /// Whether databases 1 and 2 are strong in this backup, so that the quorum and eventual levels are addressed by
-    /// name.
+    /// Returns a version that no key of the strong databases had exceeded when the backup was taken.
+    pub(crate) fn highest_version(&self) -> Version {
+        self.snapshot.or(self.old_table).unwrap_or(Version::NONE)
+    }
+
+    /// Whether the numbers 1 and 2 were open. Otherwise clients may have reached the levels by these numbers.
     pub(crate) fn are_all_strong(&self) -> bool {
         self.all_are_strong
             || [Db::QUORUM, Db::EVENTUAL].iter().any(|db| self.snapshot_keys[db.index()] > 0)

@@ -2,7 +2,7 @@
 //!
 //! With `--from` the data is requested from the nodes ([`cluster`]). With DIR the checkpoint and the log are
 //! read from disk, up to some frame of the log: the backup is the state of the node at that moment, whatever the node
-//! writes meanwhile. Either way the file contains the keys with their versions. Deleted keys of databases 1 and 2 are
+//! writes meanwhile. Either way the file contains the keys with their versions. Deleted keys of the levels are
 //! included as tombstones. With `--before` the strong databases are recovered from the history instead ([`past`]).
 
 mod accounts;

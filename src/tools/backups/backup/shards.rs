@@ -89,7 +89,7 @@ impl<'a> Shards<'a> {
         self.assignment.targets.slots()
     }
 
-    /// Returns a member of the shard that can provide a snapshot, and the owner of each slot in databases 1 and 2,
+    /// Returns a member of the shard that can provide a snapshot, and the owner of each slot at the levels,
     /// according to everything that the shard has committed.
     pub(super) fn owners_of_levels(&mut self, shard: ShardId) -> Result<(Target, Owners), String> {
         let (address, snapshot) = self.open(shard, &(0..1))?;

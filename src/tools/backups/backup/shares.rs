@@ -119,7 +119,7 @@ pub(super) fn combine(
             Item::Change(change) if change.key().map_or(at == 0, is_taken) => {
                 writer.push(change, |part| push(Entry::Strong(part)))
             }
-            // In databases 1 and 2, one shard's tombstones and flushes must not delete the keys of another.
+            // At the levels, one shard's tombstones and flushes must not delete the keys of another.
             Item::Entry(entry @ Entry::Record(Record { value: Some(_), .. })) => push(entry),
             Item::Change(_) | Item::Entry(_) => Ok(()),
         })?;
@@ -129,7 +129,7 @@ pub(super) fn combine(
     if are_all_strong(shares) { write(&BackupWriter::all_are_strong()) } else { Ok(()) }
 }
 
-/// Whether databases 1 and 2 were strong.
+/// Whether the numbers 1 and 2 were open.
 pub(super) fn are_all_strong(shares: &[(Share, SlotSet)]) -> bool {
     shares.iter().any(|(share, _)| share.all_are_strong)
 }

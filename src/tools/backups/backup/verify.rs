@@ -216,10 +216,8 @@ fn to_json(directory: &str, read: &DirectoryScan, flushes: u64) -> Json {
 }
 
 /// Returns the name and value of each cluster-wide setting in a backup.
-fn settings_of(contents: &Contents) -> [(&'static str, String); 2] {
-    let strong = if contents.are_all_strong() { "all" } else { "default" };
-    let events = display_key(contents.accounts.events().unwrap_or_default());
-    [(EVENTS, events), ("strong-databases", strong.to_owned())]
+fn settings_of(contents: &Contents) -> [(&'static str, String); 1] {
+    [(EVENTS, display_key(contents.accounts.events().unwrap_or_default()))]
 }
 
 fn describe_backup(backup: &BackupFile, json: bool) -> String {
@@ -248,19 +246,13 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
     lines.extend(age.map(|age| format!("begun       {} ago", duration(age))));
     lines
         .extend(contents.snapshot.map(|version| format!("version     {:032x}", version.to_bits())));
-    let levels = [Db::QUORUM, Db::EVENTUAL];
     for (number, key_count) in strong.into_iter().enumerate() {
-        let level =
-            levels.into_iter().find(|db| db.index() == number && !contents.are_all_strong());
-        let key_count = level.map_or(key_count, |db| contents.keys(db));
         if number == 0 || key_count > 0 {
             lines.push(format!("database {number:<2} {}", keys(key_count)));
         }
     }
-    if contents.are_all_strong() {
-        let used = levels.into_iter().filter(|db| contents.keys(*db) > 0);
-        lines.extend(used.map(|db| format!("{:<11} {}", db.name(), keys(contents.keys(db)))));
-    }
+    let used = [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|db| contents.keys(*db) > 0);
+    lines.extend(used.map(|db| format!("{:<11} {}", db.name(), keys(contents.keys(db)))));
     lines.extend((libraries > 0).then(|| format!("libraries   {libraries}")));
     lines.extend((indexes > 0).then(|| format!("indexes     {indexes}")));
     if !contents.accounts.is_empty() {

@@ -67,9 +67,7 @@ impl Forecast {
                 (State::Flushed | State::Tombstone, _) => return Ok(()),
                 (State::Expired, _) => db.count(Outcome::Expired, key),
                 (State::Live(..), None) => db.count(Outcome::Created, key),
-                (State::Live(Content::Collection(_), _), Some(loader))
-                    if loader.pipeline.is_strong(route.to) == Some(false) =>
-                {
+                (State::Live(Content::Collection(_), ..), Some(_)) if !route.to.is_strong() => {
                     db.count(Outcome::Refused, key);
                 }
                 (State::Live(..), Some(loader)) => {

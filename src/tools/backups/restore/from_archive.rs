@@ -109,7 +109,7 @@ impl Restore<'_> {
             size(filled.bytes),
             duration(begun.elapsed())
         ));
-        print_next_steps(&shown, filled.all_are_strong && self.skip_users);
+        print_next_steps(&shown);
         if plan.is_merged() {
             print(format_args!(
                 "That cluster has the keys of all shards. To keep the shards, restore each with --shard.\n"

@@ -2,7 +2,7 @@
 //!
 //! `--data DIR` creates the data directory of a node in a new cluster. Keys keep their versions and tombstones. The
 //! other nodes may start empty or from a backup too: a new cluster takes the newest snapshot of the strong databases,
-//! and merges all other records. `--to` writes each key to a running cluster as a client does, with a new version.
+//! and merges all other records. `--to` writes each key to a running cluster as a client does, with a higher version.
 //! `--rdb` writes a file that Redis or Valkey can load.
 //!
 //! The whole backup is checked before anything is written, so that a damaged one is never partly restored.
@@ -15,6 +15,7 @@ mod selection;
 mod successor;
 mod unfinished;
 mod users;
+mod versions;
 
 use std::{
     fs,
@@ -55,6 +56,7 @@ use selection::{Route, State, filled};
 use successor::Successor;
 pub use unfinished::check_restore_has_ended;
 use users::UserPlan;
+use versions::Versions;
 
 const INDEXES_IN_RDB: &str = "only quorate reads the search indexes in this file; create them in Redis with \
     `quorate restore --to`, which takes --exclude '*' to write no keys";
@@ -199,8 +201,8 @@ impl Restore<'_> {
             _ => Ok(checkpoint.push(&mut directory, entry)?),
         };
         backup.walk(&mut write, &mut |offset| progress.bytes(offset, backup.input.size))?;
-        // The backup states this setting in its snapshot, because earlier releases would take the record for a user.
-        if has_users && backup.contents.are_all_strong() {
+        // The backup states this in its snapshot, because earlier releases would take the record for a user.
+        if backup.contents.are_all_strong() {
             write(account_entry(
                 STRONG_DATABASES_KEY,
                 b"all",
@@ -225,7 +227,7 @@ impl Restore<'_> {
         } else {
             let records = crate::backup::describe_records(records, tombstones);
             print(format_args!("{shown}: {records}\n{users}"));
-            print_next_steps(&shown, backup.contents.are_all_strong() && !has_users);
+            print_next_steps(&shown);
         }
         strict::check(self.strict, self.skipped(backup))
     }
@@ -346,6 +348,7 @@ impl Restore<'_> {
             self.selection.routes(backup, url_database).map_err(nothing_restored)?
         };
         let mut loader = self.connect(to, &options, &routes)?;
+        self.warn_of_old_numbers(&backup.contents, &routes);
         let mut users = if self.with_users || self.only_users {
             UserPlan::make(backup, &mut loader).map_err(nothing_restored)?
         } else {
@@ -354,19 +357,15 @@ impl Restore<'_> {
         if self.dry_run {
             let forecast = Forecast::make(backup, (&self.selection, &routes), Some(&mut loader))?;
             self.print_forecast(backup, &routes, &forecast, &users);
-            return strict::check(self.strict, forecast.refusals().chain(self.skipped(backup)));
+            strict::require(forecast.refusals())?;
+            return strict::check(self.strict, self.skipped(backup));
         }
         let mut counts = Counts::default();
         let mut outcome = Ok(());
         if !self.only_users {
             successor.iter().try_for_each(|it| it.record(&mut loader, false))?;
             counts.libraries = self.prepare(backup, &routes, &mut loader)?;
-            let read = self.write_keys(backup, &routes, &mut loader, &mut counts);
-            outcome = loader.finish(read).and_then(|()| {
-                counts.indexes =
-                    loader.create_indexes(&self.selection.indexes(&backup.contents, &routes))?;
-                Ok(())
-            });
+            outcome = self.write_data(backup, &routes, &mut loader, &mut counts);
         }
         // A run that has failed is to be repeated, so its login must stay valid.
         if outcome.is_ok() {
@@ -403,21 +402,35 @@ impl Restore<'_> {
         routes: &[Route],
     ) -> Result<Loader, Failure> {
         let mut loader = Loader::connect(to, options, routes.iter().map(|route| route.keys).sum())?;
-        let pipeline = &mut loader.pipeline;
-        pipeline.keeps_existing = self.missing_only;
-        if self.missing_only || self.dry_run {
-            pipeline.all_databases_strong()?;
-        }
+        loader.check_open(filled(routes).into_iter().map(|route| route.to))?;
+        loader.pipeline.keeps_existing = self.missing_only;
         for Route { to, .. } in filled(routes) {
-            if self.missing_only && pipeline.is_strong(to) != Some(true) {
+            if self.missing_only && !to.is_strong() {
                 warn(format_args!(
-                    "database {} is not known to be strong, so --missing-only checks each key and then writes it; a \
-                     client's write between the two, or one that has not reached this node, is overwritten",
+                    "database {} is not strong, so --missing-only checks each key and then writes it; a client's \
+                     write between the two, or one that has not reached this node, is overwritten",
                     to.number()
                 ));
             }
         }
         Ok(loader)
+    }
+
+    /// Warns if keys go to a level that their clients may have selected as database 1 or 2.
+    fn warn_of_old_numbers(&self, contents: &Contents, routes: &[Route]) {
+        let flag = |route: Route| match route.from {
+            Destination::Level(level) if route.to == route.from => {
+                Some(format!("--only-db {}={}", level.name(), level.number()))
+            }
+            Destination::Level(_) | Destination::Numbered(_) => None,
+        };
+        let flags = Vec::from_iter(filled(routes).into_iter().filter_map(flag)).join(" ");
+        if !contents.are_all_strong() && self.selection.only_db.is_empty() && !flags.is_empty() {
+            warn(format_args!(
+                "the backup has keys at the levels, and they stay there. Its cluster also selected quorum as database \
+                 1 and eventual as database 2. If your clients use these numbers, restore it once more with {flags}"
+            ));
+        }
     }
 
     /// Does what precedes the first key. Returns the number of function libraries that were loaded.
@@ -444,16 +457,21 @@ impl Restore<'_> {
         loader.load_libraries(&codes).map(|()| codes.len())
     }
 
-    fn write_keys(
+    /// Raises the cluster's versions, and then writes the keys and the search indexes.
+    fn write_data(
         &self,
         backup: &BackupFile,
         routes: &[Route],
         loader: &mut Loader,
         counts: &mut Counts,
     ) -> Result<(), Failure> {
-        self.selection.each_key(backup, routes, &mut |route, key, state| {
+        let mut versions = Versions::raise(&backup.contents, routes, loader)?;
+        let read = self.selection.each_key(backup, routes, &mut |route, key, state| {
             match state {
-                State::Live(content, at_ms) => return loader.set(route.to, key, content, at_ms),
+                State::Live(content, at_ms, version) => {
+                    versions.on_key(route, key, version);
+                    return loader.set(route.to, key, content, at_ms);
+                }
                 State::Expired => counts.expired += 1,
                 State::Flushed | State::Tombstone => counts.deleted += 1,
             }
@@ -461,7 +479,11 @@ impl Restore<'_> {
                 loader.advance();
             }
             Ok(())
-        })
+        });
+        loader.finish(read)?;
+        counts.indexes =
+            loader.create_indexes(&self.selection.indexes(&backup.contents, routes))?;
+        versions.check(loader)
     }
 
     fn print_keys(&self, to: &Targets, contents: &Contents, loader: &Loader, counts: Counts) {
@@ -498,17 +520,11 @@ impl Restore<'_> {
     }
 }
 
-/// `needs_numbering` is whether databases 1 and 2 are strong, and the directory lacks that setting.
-fn print_next_steps(directory: &str, needs_numbering: bool) {
+fn print_next_steps(directory: &str) {
     print(format_args!(
         "Now start one node of a new cluster with --data {directory}, and the others without data.\n\
          Give all nodes the same --peers, which lists the nodes that you have now, and no --join.\n"
     ));
-    if needs_numbering {
-        print(format_args!(
-            "Give all --like-redis or --strong-databases auto, because this backup has 16 strong databases.\n"
-        ));
-    }
 }
 
 fn nothing_restored(failure: Failure) -> Failure {

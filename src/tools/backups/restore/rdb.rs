@@ -21,7 +21,7 @@ use tool::{
     output::{keys, now_ms},
 };
 
-use super::selection::{Route, Selection, filled};
+use super::selection::{Route, Selection, database_of, filled};
 use crate::{
     backup::{BackupFile, FinalState, MEMORY_MAX, Replayer},
     large_key::encode_slice,
@@ -144,13 +144,7 @@ impl Conversion<'_> {
     /// Returns the destination of the records outside the snapshot. Users are stored as such records too, and have
     /// none.
     fn route_of_level(&self, db: Db) -> Option<StrongDb> {
-        if !Db::ALL.contains(&db) {
-            None
-        } else if self.backup.contents.are_all_strong() && db != Db::STRONG {
-            self.route(Destination::Level(db))
-        } else {
-            self.route(Destination::Numbered(db.number()))
-        }
+        self.route(database_of(db)).filter(|_| Db::ALL.contains(&db))
     }
 
     fn route(&self, from: Destination) -> Option<StrongDb> {
@@ -158,17 +152,22 @@ impl Conversion<'_> {
     }
 }
 
-/// Returns each database that has keys, with its number in an RDB file. Such a file knows no levels.
+/// Returns each database that has keys, with its number in an RDB file. Such a file knows no levels, so quorum
+/// becomes database 1 and eventual database 2.
 pub(super) fn numbered(routes: &[Route]) -> Result<Vec<(Destination, StrongDb)>, Failure> {
     let mut all = Vec::<(Destination, StrongDb)>::new();
     for Route { from, to, .. } in filled(routes) {
-        let (number, name) = (to.usual_number(), from.number());
+        let name = from.number();
+        let number = match to {
+            Destination::Level(level) => level.number(),
+            Destination::Numbered(number) => number,
+        };
         let is_free = |db: &StrongDb| all.iter().all(|(_, other)| other != db);
         let db = StrongDb::new(number).filter(is_free).ok_or_else(|| {
             Failure::Refused(format!(
                 "the backup has keys in the strong database {number} and at the level {name}, which would both be \
-                 database {number} of the file; leave out the level with --db 0, or give it a free number with \
-                 --only-db, like {number},{name}=15"
+                 database {number} of the file; leave out the level with --db strong, or give it a free number \
+                 with --only-db, like {number},{name}=15"
             ))
         })?;
         all.push((from, db));

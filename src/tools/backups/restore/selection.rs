@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use base::record::{Db, Record};
+use base::record::{Db, Record, Version};
 use client::loader::{Content, Destination, Parted};
 use data::{command::glob, search::Definition, store::strong::Change};
 use log::Entry;
@@ -39,8 +39,8 @@ pub(super) enum State<'a> {
     /// The key has a value, but it was flushed afterwards.
     Flushed,
     Expired,
-    /// The key's value and expiry time.
-    Live(Content<'a>, Option<u64>),
+    /// The key's value, expiry time and version.
+    Live(Content<'a>, Option<u64>, Version),
     Tombstone,
 }
 
@@ -88,7 +88,7 @@ impl Selection {
 
     /// Returns the backup's search indexes, if database 0 is restored to its own place and without `--match`.
     pub(super) fn indexes(&self, contents: &Contents, routes: &[Route]) -> Vec<Definition> {
-        let stays = |route: &Route| route.from.usual_number() == 0 && route.to.usual_number() == 0;
+        let stays = |route: &Route| [route.from, route.to] == [Destination::STRONG; 2];
         let is_wanted = self.patterns.is_empty() && routes.iter().any(stays);
         contents
             .libraries
@@ -119,7 +119,7 @@ impl Selection {
         let into = Destination::either(self.into_db, url_database)?;
         let mut routes = unchanged_routes(&backup.contents, &self.db);
         if !self.only_db.is_empty() {
-            routes = self.listed_routes(&backup.contents, &filled(&routes), into)?;
+            routes = self.listed_routes(&filled(&routes), into)?;
         }
         if self.has_patterns() {
             self.count_matches(backup, &mut routes)?;
@@ -144,16 +144,12 @@ impl Selection {
     /// Returns the routes that `--only-db` lists.
     fn listed_routes(
         &self,
-        contents: &Contents,
         filled: &[Route],
         into: Option<Destination>,
     ) -> Result<Vec<Route>, Failure> {
         let mut routes = Vec::<Route>::new();
         for (from, to) in &self.only_db {
-            let is_meant = |route: &&Route| {
-                route.from == *from || (!contents.are_all_strong() && route.from.may_be(*from))
-            };
-            let route = filled.iter().find(is_meant).ok_or_else(|| {
+            let route = filled.iter().find(|route| route.from == *from).ok_or_else(|| {
                 let others = if filled.is_empty() {
                     "any other".to_owned()
                 } else {
@@ -170,7 +166,7 @@ impl Selection {
                 ));
             }
             let to = Destination::either(*to, into)?.unwrap_or(*from);
-            if routes.iter().any(|other| other.from == route.from || other.to.may_be(to)) {
+            if routes.iter().any(|other| other.from == route.from || other.to == to) {
                 return Err(Failure::refused(
                     "--only-db names a database twice, or puts two into one; restore them one after the other",
                 ));
@@ -222,7 +218,7 @@ impl Selection {
                 State::Flushed
             } else if let Some(value) = record.visible(wall_ms).filter(|_| has_fields) {
                 let content = collection.map_or(Content::String(value), Content::Collection);
-                State::Live(content, record.expires_at_ms)
+                State::Live(content, record.expires_at_ms, record.version)
             } else {
                 State::Expired
             };
@@ -243,15 +239,10 @@ impl Selection {
         visit: &mut dyn FnMut(Item<'_>) -> Result<(), Failure>,
         progress: &mut dyn FnMut(u64),
     ) -> Result<(), Failure> {
-        let (by_name, mut reader) = (backup.contents.are_all_strong(), BackupReader::default());
+        let mut reader = BackupReader::default();
         let mut take = |entry: Entry<'_>| match entry {
             Entry::Record(record) if record.db == Db::USERS || !self.has(record.key) => Ok(()),
-            Entry::Record(record) if by_name && record.db != Db::STRONG => {
-                visit(Item::Record(Destination::Level(record.db), record))
-            }
-            Entry::Record(record) => {
-                visit(Item::Record(Destination::Numbered(record.db.number()), record))
-            }
+            Entry::Record(record) => visit(Item::Record(database_of(record.db), record)),
             Entry::Strong(part) => match reader.take(part) {
                 Ok(Piece::Keys(keys)) => keys
                     .changes()
@@ -269,17 +260,16 @@ impl Selection {
 /// Returns a route for each database of the backup whose level is in `wanted`, with that same database as the
 /// destination.
 fn unchanged_routes(contents: &Contents, wanted: &[Db]) -> Vec<Route> {
-    let by_name = contents.are_all_strong();
-    let is_strong = |number| by_name || Db::new(number).is_none_or(|db| db == Db::STRONG);
-    let strong = (0..).zip(contents.strong_keys());
-    let strong = strong.filter(|(number, _)| wanted.contains(&Db::STRONG) && is_strong(*number));
+    let strong = (0..).zip(contents.strong_keys()).filter(|_| wanted.contains(&Db::STRONG));
     let strong = strong.map(|(number, keys)| (Destination::Numbered(number), keys));
-    let levels = wanted.iter().filter(|db| **db != Db::STRONG).map(|db| {
-        let from =
-            if by_name { Destination::Level(*db) } else { Destination::Numbered(db.number()) };
-        (from, contents.keys(*db))
-    });
+    let levels = wanted.iter().filter(|db| **db != Db::STRONG);
+    let levels = levels.map(|db| (Destination::Level(*db), contents.keys(*db)));
     strong.chain(levels).map(|(from, keys)| Route { from, to: from, keys }).collect()
+}
+
+/// Returns the database of a record outside the snapshot. Releases before Raft stored database 0 that way too.
+pub(super) fn database_of(db: Db) -> Destination {
+    if db == Db::STRONG { Destination::STRONG } else { Destination::Level(db) }
 }
 
 /// Returns the routes that have keys.

@@ -5,11 +5,11 @@
 //! twice.
 
 pub mod chunks;
-mod destination;
 mod evictions;
 mod indexes;
 mod parts;
 mod pipeline;
+mod versions;
 
 use std::{
     fs::{self, File},
@@ -28,12 +28,13 @@ use tool::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{ConnectOptions, Targets, Value};
-pub use destination::Destination;
+pub use crate::destination::Destination;
+use crate::{ConnectOptions, Targets, Value, numbers};
 use evictions::{Evicted, EvictionCheck};
 pub use indexes::{IndexWriter, WrittenIndexes};
 pub use parts::{PART_SIZE, Parted, Parts, Unreadable};
 pub use pipeline::{CHECKED_KEYS_MAX, Content, Pipeline, is_incomplete_name};
+pub use versions::raise_request;
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 /// What a resume file begins with.
@@ -95,6 +96,24 @@ impl Loader {
             eviction_check: None,
             evicted: 0,
         })
+    }
+
+    /// Returns whether the cluster's [numbers 1 and 2](numbers) are closed.
+    pub fn has_closed_numbers(&mut self) -> Result<bool, Failure> {
+        let node = self.pipeline.node.clone();
+        let options = self.options.for_target(&node)?;
+        self.pipeline.run(|connection| numbers::are_closed(connection, &node, &options))
+    }
+
+    /// Fails if one of these databases is closed.
+    pub fn check_open(
+        &mut self,
+        databases: impl IntoIterator<Item = Destination>,
+    ) -> Result<(), Failure> {
+        if databases.into_iter().any(Destination::may_be_closed) && self.has_closed_numbers()? {
+            return Err(numbers::refusal(&self.pipeline.node));
+        }
+        Ok(())
     }
 
     /// Enables the resume file, and with `--resume` reads the position from it. `job` identifies the run, and must

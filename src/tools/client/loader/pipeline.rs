@@ -108,8 +108,6 @@ pub struct Pipeline {
     unchecked: Vec<UncheckedKey>,
     /// Whether keys that exist are left as they are.
     pub keeps_existing: bool,
-    /// Whether databases 1 and 2 are strong. `None` until the node has said so.
-    all_are_strong: Option<bool>,
     db: Destination,
     unavailable_in_a_row: usize,
     /// Whether the cluster has refused a RENAME across slots, which means that it has shards.
@@ -154,7 +152,6 @@ impl Pipeline {
             waiting: VecDeque::new(),
             unchecked: Vec::new(),
             keeps_existing: false,
-            all_are_strong: None,
             db: Destination::STRONG,
             unavailable_in_a_row: 0,
             has_shards: false,
@@ -185,7 +182,7 @@ impl Pipeline {
             (Content::String(value), expires_at) => {
                 let mut args: Vec<&[u8]> = vec![b"SET", key, value];
                 args.extend(expires_at.into_iter().flat_map(|at| [b"PXAT", at]));
-                if self.keeps_existing && self.is_strong(db) != Some(true) {
+                if self.keeps_existing && !db.is_strong() {
                     return self.queue_unchecked(key, &args, pending);
                 }
                 args.extend(self.keeps_existing.then_some(b"NX".as_slice()));
@@ -264,17 +261,6 @@ impl Pipeline {
                 Failure::Remote(format!("{node} refused key {key} in database {db}: {error}"))
             }
         })
-    }
-
-    /// Asks the node whether databases 1 and 2 are strong. `None` if the user may not run INFO.
-    pub fn all_databases_strong(&mut self) -> Result<Option<bool>, Failure> {
-        self.all_are_strong = self.run(Connection::all_databases_strong)?;
-        Ok(self.all_are_strong)
-    }
-
-    /// Returns whether a database is strong. For 1 and 2 that is known only after [`Self::all_databases_strong`].
-    pub fn is_strong(&self, db: Destination) -> Option<bool> {
-        db.is_strong().or(self.all_are_strong)
     }
 
     /// Sends the buffered requests and waits for all replies.

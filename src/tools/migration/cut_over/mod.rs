@@ -53,6 +53,7 @@ pub(crate) struct CutOver {
     max_pause: Duration,
     patience: Duration,
     stops_all_databases: bool,
+    skips_levels: bool,
     /// Whether a failure must leave the fences in place, although the target is closed.
     keeps_fences: bool,
     /// What could not be ensured.
@@ -88,6 +89,7 @@ impl CutOver {
             max_pause,
             patience,
             stops_all_databases: limits.stop_all_databases,
+            skips_levels: limits.skip_levels,
             keeps_fences: false,
             warnings,
         })
@@ -174,10 +176,19 @@ impl CutOver {
         Ok(Some(runtime::since(start)))
     }
 
-    /// Fails if the fence would stop the writers of a database that stays behind, unless the user has agreed.
+    /// Fails if a database with keys stays behind, unless the user has agreed.
     fn check_other_databases(&mut self) -> Result<(), Failure> {
         let followed = self.target.followed_databases()?;
-        if followed.is_empty() || self.stops_all_databases {
+        if followed.is_empty()
+            && !self.skips_levels
+            && self.primaries.iter().any(Server::has_weaker_keys)
+        {
+            return Err(Failure::Refused(format!(
+                "{} has keys at the levels quorum or eventual, which are not followed. To leave them there, add \
+                 --skip-levels",
+                self.name()
+            )));
+        } else if followed.is_empty() || self.stops_all_databases {
             return Ok(());
         }
         let in_use = in_parallel(&mut self.primaries, Server::databases_in_use)?;

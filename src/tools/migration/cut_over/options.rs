@@ -6,4 +6,5 @@ use std::time::Duration;
 pub struct CutOverOptions {
     pub max_pause: Option<Duration>,
     pub stop_all_databases: bool,
+    pub skip_levels: bool,
 }

@@ -30,7 +30,7 @@ enum Fence {
 }
 
 enum Kind {
-    Quorate { has_weak_databases: bool, has_weaker_keys: bool, epoch: u64 },
+    Quorate { has_weaker_keys: bool, epoch: u64 },
     Redis(Redis),
 }
 
@@ -70,15 +70,11 @@ impl Server {
         }
         let info = remote.call(&["INFO"])?;
         let (kind, is_fenced) = if info.info_field("quorate_version").is_some() {
-            let has_weak_databases = info.info_field("strong_databases") != Some("all");
             let shards = status::parse(&remote.call(&["FOLLOW", "STATUS"])?).unwrap_or_default();
             let epoch = shards.first().map_or(0, |shard| shard.epoch);
-            let has_weaker_keys =
-                count_weaker_keys(&mut remote)?.map_or(has_weak_databases, |count| count > 0);
-            (
-                Kind::Quorate { has_weak_databases, has_weaker_keys, epoch },
-                is_quorate_fenced(&remote, &shards)?,
-            )
+            let has_weaker_keys = count_weaker_keys(&mut remote)?
+                .map_or_else(|| !Info::of(&info).levels().is_empty(), |count| count > 0);
+            (Kind::Quorate { has_weaker_keys, epoch }, is_quorate_fenced(&remote, &shards)?)
         } else {
             let mut number = |name| {
                 remote.setting(name)?.map(|value| value.parse().unwrap_or(0)).map_err(|why| {
@@ -108,6 +104,11 @@ impl Server {
 
     pub(super) const fn is_quorate(&self) -> bool {
         matches!(self.kind, Kind::Quorate { .. })
+    }
+
+    /// Whether the server has keys at the levels quorum and eventual, which no stream carries.
+    pub(super) const fn has_weaker_keys(&self) -> bool {
+        matches!(self.kind, Kind::Quorate { has_weaker_keys: true, .. })
     }
 
     pub(super) fn was_fenced(&self) -> bool {
@@ -161,12 +162,8 @@ impl Server {
 
     /// Returns the databases that have keys, and whose writers the fence would stop.
     pub(super) fn databases_in_use(&mut self) -> Result<Vec<u64>, Failure> {
-        let info = self.remote.call(&["INFO", "keyspace"])?;
-        let mut databases = Vec::from_iter(Info::of(&info).keyspace().into_keys());
-        if matches!(self.kind, Kind::Quorate { has_weak_databases: true, .. }) {
-            databases.retain(|db| !matches!(db, 1 | 2));
-        }
-        Ok(databases)
+        let info = self.remote.call(&["INFO"])?;
+        Ok(Vec::from_iter(Info::of(&info).strong_keyspace().into_keys()))
     }
 
     pub(super) fn check_is_replica(&mut self) -> Result<(), Failure> {

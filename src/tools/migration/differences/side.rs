@@ -8,7 +8,10 @@ use std::{
 };
 
 use base::slot::{SLOTS, Slot};
-use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Targets, Value};
+use client::{
+    BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Targets, Value,
+    loader::Destination, numbers,
+};
 use tool::{Failure, runtime};
 
 use super::query::{Features, Page, Query, list};
@@ -118,7 +121,15 @@ impl Side {
 
     pub(crate) fn select(&mut self, db: &str) -> Result<(), Failure> {
         self.has_database = true;
+        let is_unlisted = db.parse().is_ok_and(|number| !self.databases().contains(&number));
         for link in self.links.iter_mut().filter(|link| link.db != db) {
+            if is_unlisted
+                && Destination::parse(db).is_some_and(Destination::may_be_closed)
+                && Info::of(&link.ask(&numbers::QUESTION)?).has_closed_numbers()
+            {
+                self.has_database = false;
+                continue;
+            }
             let reply = link.ask(&["SELECT", db])?;
             match reply.error() {
                 None => db.clone_into(&mut link.db),

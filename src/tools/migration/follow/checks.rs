@@ -40,7 +40,7 @@ pub(crate) fn check_source<'a>(
                 "{address} is the cluster of --to, or a replica of it; a cluster can't follow itself"
             )));
         }
-        let (mut keys, keyspace) = (0_u64, Info::of(&info).keyspace());
+        let (mut keys, keyspace) = (0_u64, Info::of(&info).strong_keyspace());
         for (&db, &count) in &keyspace {
             if selection.destination(db).map_err(Halt::refused)?.is_some() {
                 keys = keys.saturating_add(count);

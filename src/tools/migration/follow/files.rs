@@ -80,7 +80,7 @@ impl RedisFiles {
         }
     }
 
-    /// Loads a file that one of the `find` methods has returned. The node's databases must all be strong.
+    /// Loads a file that one of the `find` methods has returned.
     pub fn load(
         &self,
         source: &Path,

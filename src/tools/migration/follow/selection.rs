@@ -24,14 +24,11 @@ impl Selection {
     /// A message, if the database can't be copied and the user has not left it out.
     pub(super) fn destination(&self, db: u64) -> Result<Option<u8>, String> {
         match self.databases.get(&db) {
-            None if !self.is_explicit => {
-                let other =
-                    if matches!(db, 1 | 2) { ", or run quorate strong-databases all" } else { "" };
-                Err(format!(
-                    "the source uses database {db}, which is no strong database here; list the databases to follow, \
-                     as in --db 0 or --db 0,{db}=3{other}"
-                ))
-            }
+            None if !self.is_explicit => Err(format!(
+                "the source uses database {db}, which is {} here; list the databases to follow, as in --db 0 or \
+                 --db 0,{db}=3",
+                if matches!(db, 1 | 2) { "closed" } else { "no strong database" }
+            )),
             found => Ok(found.copied()),
         }
     }

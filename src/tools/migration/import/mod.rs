@@ -43,7 +43,7 @@ use crate::{
     },
     indexes::OTHER_DATABASE,
     left_out::LeftOut,
-    scan::{ScanResult, Server},
+    scan::{ScanResult, Selected, Server},
     source_state::SourceState,
     users,
 };
@@ -51,6 +51,11 @@ use libraries::SourceLibraries;
 use survey::Survey;
 
 const DEFAULT_NODE: &str = "localhost:9000";
+
+/// Maximum number of databases that are tried at a server that refuses INFO.
+const PROBED_DATABASES_MAX: u64 = 1024;
+const UNKNOWN_DATABASES: &str = "the source does not show whether its other databases have keys; give its user +info, \
+                                 or choose the databases with --db";
 
 /// Number of bytes that are read from a file at a time.
 const READ_SIZE: usize = 64 * 1024;
@@ -86,8 +91,7 @@ struct ImportState {
     databases: BTreeMap<u64, Destination>,
     /// Whether `databases` is the default, because neither `--db` nor a URL names a database.
     has_default_databases: bool,
-    /// Whether databases 1 and 2 of the destination are strong. `None` if that is unknown.
-    all_are_strong: Option<bool>,
+    skips_unsupported: bool,
     /// `None` in a dry run.
     loader: Option<Loader>,
     /// Number of keys that the destination databases already had, and that were not deleted.
@@ -126,7 +130,7 @@ impl Import<'_> {
             has_default_databases: self.db.is_empty()
                 && source_database.is_none()
                 && target_database.is_none(),
-            all_are_strong: self.dry_run.then_some(false),
+            skips_unsupported: self.skip_unsupported,
             loader: None,
             kept: 0,
             taken: 0,
@@ -140,7 +144,7 @@ impl Import<'_> {
         };
         if self.dry_run && self.to.is_some() {
             if let Err(failure) = self.connect(&mut run) {
-                warn(format_args!("{failure}; assuming that it has the default settings"));
+                warn(format_args!("{failure}"));
             }
             run.loader = None;
         }
@@ -168,8 +172,7 @@ impl Import<'_> {
         let mut databases = BTreeMap::new();
         for (from, to) in &self.db {
             let to = Destination::either(*to, target_database)?.unwrap_or(Destination::STRONG);
-            if databases.values().any(|taken| to.may_be(*taken))
-                || databases.insert(*from, to).is_some()
+            if databases.values().any(|taken| to == *taken) || databases.insert(*from, to).is_some()
             {
                 let text = "--db names a database twice, and keys could overwrite each other; give \
                             each its own, as in --db 0,5=5, or import them one after the other";
@@ -178,9 +181,7 @@ impl Import<'_> {
         }
         if databases.is_empty() {
             match (source_database, target_database) {
-                (None, None) => {
-                    databases.extend(same_numbers().filter(|(_, to)| to.is_strong().is_some()))
-                }
+                (None, None) => databases.extend(same_numbers()),
                 (from, to) => databases
                     .extend([(from.unwrap_or(0).into(), to.unwrap_or(Destination::STRONG))]),
             }
@@ -188,7 +189,7 @@ impl Import<'_> {
         Ok(databases)
     }
 
-    /// Connects to the destination cluster, and asks whether its databases 1 and 2 are strong.
+    /// Connects to the destination cluster.
     fn connect<'r>(&self, run: &'r mut ImportState) -> Result<&'r mut Loader, Failure> {
         let options = (self.login)()?.for_targets(&run.to)?;
         run.connect(&options)
@@ -281,14 +282,14 @@ impl Import<'_> {
         run.loader = None;
         let mut databases = BTreeMap::new();
         for (from, to) in &run.databases {
-            if to.is_strong().or(run.all_are_strong) == Some(false) {
+            let Destination::Numbered(number) = *to else {
                 return Err(Failure::Refused(format!(
                     "--follow writes only to strong databases, and database {} of {} is not one",
                     to.number(),
                     run.to
                 )));
-            }
-            databases.insert(*from, to.usual_number());
+            };
+            databases.insert(*from, number);
         }
         let selection = Selection {
             databases,
@@ -394,6 +395,7 @@ impl Import<'_> {
         let codes = Vec::from_iter(libraries.readable.values().map(Vec::as_slice));
         run.take_libraries(&codes, self.skip_functions)?;
         run.prepare(self.replace_all)?;
+        run.raise_versions(&states)?;
         // Connect to each primary only when its turn comes, because the server may close an idle connection.
         let mut only = cluster.is_none().then_some(first);
         let read = targets.iter().zip(&states).try_for_each(|(target, before)| {
@@ -429,9 +431,9 @@ impl Import<'_> {
         let cluster = Cluster::find(source, server, options)?;
         match &cluster {
             Some(cluster) => self.refuse_stale_server(source, cluster.why_unstable())?,
-            None => left_out.warn(format!(
+            None => left_out.on_missing(format!(
                 "{source} has only a part of a Redis Cluster, and does not name the other nodes; import each \
-                 primary, or give the user +cluster|slots +cluster|nodes"
+                 primary with --one-node, or give the user +cluster|slots +cluster|nodes"
             )),
         }
         Ok(cluster)
@@ -451,9 +453,10 @@ impl Import<'_> {
 impl ImportState {
     fn connect(&mut self, options: &ConnectOptions) -> Result<&mut Loader, Failure> {
         let mut loader = Loader::connect(&self.to, options, 0)?;
-        self.all_are_strong = loader.pipeline.all_databases_strong()?;
-        if self.has_default_databases && self.all_are_strong == Some(true) {
-            self.databases.extend(same_numbers());
+        if !self.has_default_databases {
+            loader.check_open(self.databases.values().copied())?;
+        } else if loader.has_closed_numbers()? {
+            self.databases.retain(|_, to| !to.may_be_closed());
         }
         Ok(self.loader.insert(loader))
     }
@@ -464,10 +467,15 @@ impl ImportState {
         let mut denied = Vec::new();
         if self.has_default_databases {
             for db in Vec::from_iter(self.databases.keys().copied()) {
-                if !server.select(db)? {
+                if states.iter().any(|state| state.is_closed(db)) {
+                    self.databases.remove(&db);
+                } else if server.select(db)? != Selected::Yes {
                     denied.push(db);
                     self.databases.remove(&db);
                 }
+            }
+            if states.iter().any(|state| state.info.is_none() && !state.is_in_cluster()) {
+                self.probe_other_databases(server)?;
             }
         }
         let mut total = 0_u64;
@@ -482,13 +490,54 @@ impl ImportState {
             if denied.contains(&db) {
                 self.left_out.add_unnamed(&format!("no permission for database {db}"), count);
             } else {
-                self.left_out.add_unnamed(&not_selected(db), count);
+                self.left_out.add_unnamed(&self.not_selected(db), count);
             }
         }
         if let Some(loader) = &mut self.loader {
             loader.total = total;
         }
         Ok(total)
+    }
+
+    /// Counts the keys in the databases that are not imported, at a server that refuses INFO.
+    fn probe_other_databases(&mut self, server: &mut Server) -> Result<(), Failure> {
+        for db in (0..PROBED_DATABASES_MAX).filter(|db| !self.databases.contains_key(db)) {
+            let count = match server.select(db)? {
+                Selected::Missing => return Ok(()),
+                Selected::Denied => None,
+                Selected::Yes => server.count_keys()?,
+            };
+            let Some(count) = count else { break };
+            if count > 0 {
+                self.left_out.on_wanted(count);
+                self.left_out.add_unnamed(&self.not_selected(db), count);
+            }
+        }
+        self.left_out.on_missing(UNKNOWN_DATABASES.to_owned());
+        Ok(())
+    }
+
+    /// Returns the reason for leaving out a database that has no destination.
+    fn not_selected(&self, db: u64) -> String {
+        let is_closed = self.has_default_databases
+            && Destination::of_number(db).is_some_and(Destination::may_be_closed);
+        format!(
+            "database {db} {}",
+            if is_closed { "is closed in the cluster" } else { "not in --db" }
+        )
+    }
+
+    /// Raises the cluster's versions above those of a quorate source, so that no fencing token falls.
+    fn raise_versions(&mut self, states: &[SourceState]) -> Result<(), Failure> {
+        let highest = states.iter().filter_map(SourceState::highest_version).max();
+        if let Some((loader, highest)) = self.loader.as_mut().zip(highest)
+            && let Some(why) = loader.raise_versions(highest)?
+        {
+            self.left_out.warn(format!(
+                "fencing tokens may fall, because the cluster has not raised its versions above the source's: {why}"
+            ));
+        }
+        Ok(())
     }
 
     /// Loads function libraries, or counts them as left out if `skip` is set. This precedes all other changes, so that
@@ -506,7 +555,11 @@ impl ImportState {
     fn take_indexes(&mut self, found: SearchIndexes) {
         let Some(to) = self.databases.get(&0) else { return };
         found.left_out().for_each(|text| self.left_out.warn(text));
-        if to.usual_number() != 0 && !found.definitions.is_empty() {
+        if (found.has_unread || !found.unsupported.is_empty()) && !self.skips_unsupported {
+            let text = "not all search indexes can be copied; --skip-unsupported accepts that";
+            self.left_out.on_missing(text.to_owned());
+        }
+        if *to != Destination::STRONG && !found.definitions.is_empty() {
             return self.left_out.warn(OTHER_DATABASE.to_owned());
         }
         for index in found.definitions {
@@ -543,8 +596,9 @@ impl ImportState {
     /// same cluster, so this writes a key to the destination and looks for it at the source.
     fn refuse_same_cluster(&mut self, source: &mut Server) -> Result<(), Failure> {
         let is_read = |db: &Destination| {
-            same_numbers()
-                .find(|(from, same)| self.databases.contains_key(from) && same.may_be(*db))
+            let from =
+                self.databases.keys().find(|from| Destination::of_number(**from) == Some(*db));
+            from.map(|from| (*from, *db))
         };
         let shared = self.databases.values().find_map(is_read);
         let Some((loader, (number, db))) = self.loader.as_mut().zip(shared) else { return Ok(()) };
@@ -574,7 +628,7 @@ impl ImportState {
                     ScanResult::Denied(name) => self.deny(db, name),
                     ScanResult::Key(key) => self.take(key, None),
                     ScanResult::Other(name, kind) => {
-                        self.leave_out(&format!("type {}", kind.escape_debug()), db, name)
+                        self.on_unsupported(&format!("type {}", kind.escape_debug()), db, name)
                     }
                 }
             })?;
@@ -589,24 +643,25 @@ impl ImportState {
         let is_expired = ends_at_ms.is_some_and(|end| end <= now_ms());
         let content = key.content.as_ref().map_err(|why| *why).and_then(check_module_value);
         let reason = match (self.databases.get(&key.db), content) {
-            (None, _) if self.has_default_databases && !is_expired => not_selected(key.db),
-            (None, _) => return self.pass_over(&not_selected(key.db), key.db, key.name),
+            (None, _) if self.has_default_databases && !is_expired => {
+                return self.leave_out(&self.not_selected(key.db), key.db, key.name);
+            }
+            (None, _) => return self.pass_over(&self.not_selected(key.db), key.db, key.name),
             _ if is_expired => return self.pass_over("expired", key.db, key.name),
             (_, Err(Unfit::Empty)) => return self.pass_over("empty", key.db, key.name),
             (_, Err(Unfit::TooLarge)) => "too large".to_owned(),
             (_, Err(Unfit::Type(name))) => format!("type {name}"),
-            (Some(db), Ok(value)) => match (value, db.is_strong().or(self.all_are_strong)) {
-                (Value::String(string), Some(false)) if string.len() > VALUE_SIZE_MAX => {
+            (Some(db), Ok(value)) => match (value, db.is_strong()) {
+                (Value::String(string), false) if string.len() > VALUE_SIZE_MAX => {
                     "too large".to_owned()
                 }
                 (Value::String(string), _) => {
                     return self.write(*db, &key, Content::String(string));
                 }
-                (_, Some(false)) => {
+                (_, false) => {
                     format!("type {} for database {}", value.type_name(), db.number())
                 }
-                // If the cluster does not reveal whether the database is strong, try anyway; it may refuse the key.
-                (_, Some(true) | None) => {
+                (_, true) => {
                     return self.write(
                         *db,
                         &key,
@@ -615,7 +670,7 @@ impl ImportState {
                 }
             },
         };
-        self.leave_out(&reason, key.db, key.name)
+        self.on_unsupported(&reason, key.db, key.name)
     }
 
     fn write(
@@ -630,13 +685,19 @@ impl ImportState {
             .map_or(Ok(()), |loader| loader.set(db, key.name, content, key.expires_at_ms))
     }
 
+    /// Leaves out a key that its destination can't store.
+    fn on_unsupported(&mut self, reason: &str, db: u64, name: &[u8]) -> Result<(), Failure> {
+        self.left_out.on_wanted((!self.skips_unsupported).into());
+        self.pass_over(reason, db, name)
+    }
+
     /// Leaves out a key that the user has asked for.
     fn leave_out(&mut self, reason: &str, db: u64, name: &[u8]) -> Result<(), Failure> {
         self.left_out.on_wanted(1);
         self.pass_over(reason, db, name)
     }
 
-    /// Lists a key as left out. By itself, that does not make `--strict` fail.
+    /// Lists a key as left out. By itself, that does not make the import fail.
     fn pass_over(&mut self, reason: &str, db: u64, name: &[u8]) -> Result<(), Failure> {
         if let Some(loader) = &mut self.loader {
             loader.advance();
@@ -668,7 +729,9 @@ impl ImportState {
             None => (read, 0, 0, 0),
         };
         let outcome = outcome.and_then(|()| self.left_out.publish());
-        let mut skipped = self.left_out.skipped(!import.skip_functions);
+        let outcome =
+            outcome.and_then(|()| strict::require(self.left_out.missing(!import.skip_functions)));
+        let mut skipped = self.left_out.warnings.clone();
         skipped.extend(users::skipped(self.copied_users.as_deref().unwrap_or_default()));
         let outcome = outcome.and_then(|()| strict::check(import.strict, skipped));
         let evicted = self.loader.as_ref().map_or(0, |loader| loader.evicted);
@@ -755,8 +818,4 @@ fn same_numbers() -> impl Iterator<Item = (u64, Destination)> {
 
 fn needs_url(flag: &str) -> Failure {
     Failure::Refused(format!("{flag} needs a redis:// URL, not a file"))
-}
-
-fn not_selected(db: u64) -> String {
-    format!("database {db} not in --db")
 }

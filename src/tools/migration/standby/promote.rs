@@ -43,6 +43,7 @@ pub struct Promote {
     pub nodes: Targets,
     pub force: bool,
     pub detach: bool,
+    pub skip_levels: bool,
     pub max_pause: Duration,
     pub json: bool,
     pub login: ConnectOptions,
@@ -101,6 +102,9 @@ impl Promote {
                  detached, it is fenced as soon as it is reached"
             )));
         }
+        if let Ok(found) = &found {
+            self.check_levels(found, &options)?;
+        }
         let failure = match found.and_then(|found| self.switch(standby, &shards, found, &options)) {
             Ok(Switched { paused, former_source: old, way_back }) => {
                 rivals.announce(standby);
@@ -131,6 +135,24 @@ impl Promote {
         let age = self.open_alone(standby, Following::IS_UNFENCED)?;
         rivals.announce(standby);
         self.report(&Outcome::Forced(age), Some(&source[0]), &own)
+    }
+
+    /// Fails if the source has keys at the levels, which a standby lacks, unless the user does without them. A switch
+    /// that has begun is always finished.
+    fn check_levels(&self, source: &Contact, options: &ConnectOptions) -> Result<(), Failure> {
+        if self.skip_levels || self.force || source.shards.iter().any(|it| it.source.is_some()) {
+            return Ok(());
+        }
+        let address = &source.node.address;
+        let count = count_levels(&with_members(&address.clone().into(), options)?)?;
+        if count == 0 {
+            return Ok(());
+        }
+        Err(Failure::Refused(format!(
+            "{address} has {} at the levels quorum or eventual, which a standby does not copy, so nothing was \
+             changed. To leave them there, add --skip-levels",
+            keys(count)
+        )))
     }
 
     /// Explains why a standby is not promoted while `successor` is open in the place of its source.
@@ -270,7 +292,11 @@ impl Promote {
         if is_closed {
             await_feeder(standby, has_settled)?;
         }
-        let limits = CutOverOptions { max_pause: Some(self.max_pause), stop_all_databases: false };
+        let limits = CutOverOptions {
+            max_pause: Some(self.max_pause),
+            stop_all_databases: false,
+            skip_levels: true,
+        };
         let mut source = open_source(&node.address, options)?;
         source.choose_stream(&[])?;
         if !source.uses_log() {
@@ -344,8 +370,7 @@ impl Promote {
         if accounts.differing_users(&own).contains(DEFAULT_USER) {
             warn(format_args!("the user default has another password-file at {}", self.nodes));
         }
-        let mut source = LeaderClient::new(source);
-        let count = source.count_keys("quorum")? + source.count_keys("eventual")?;
+        let count = count_levels(source)?;
         if count > 0 {
             let (count, source) = (keys(count), &node.address);
             warn(format_args!("the weaker databases stay at {source}, with {count}"));
@@ -446,6 +471,12 @@ impl Promote {
         print(format_args!("promoted    {nodes} takes writes; {rest}\n"));
         Ok(())
     }
+}
+
+/// Returns the number of keys at the levels quorum and eventual.
+fn count_levels(nodes: &Nodes) -> Result<u64, Failure> {
+    let mut cluster = LeaderClient::new(nodes);
+    Ok(cluster.count_keys("quorum")? + cluster.count_keys("eventual")?)
 }
 
 /// Whether a cluster is fenced, and its group can fence the successor in turn.

@@ -55,7 +55,7 @@ pub(super) fn import(
     Box::new(move || {
         let login = &|| Ok(options.clone());
         let max_pause = max_pause_ms.map(Duration::from_millis);
-        let cut_over = CutOverOptions { max_pause, stop_all_databases: false };
+        let cut_over = CutOverOptions { max_pause, stop_all_databases: false, skip_levels: true };
         let import = Import {
             source: format!("redis://{}", address(port)).into(),
             to: Some(to),
@@ -87,8 +87,17 @@ pub(super) fn promote(following: &Following, nodes: String, flags: &[&str]) -> P
     let login = login(following);
     Box::new(move || {
         let (nodes, source_login) = (Targets::parse(&nodes)?, login.clone());
-        Promote { nodes, force, detach, max_pause: MAX_PAUSE, json: true, login, source_login }
-            .run()
+        Promote {
+            nodes,
+            force,
+            detach,
+            skip_levels: true,
+            max_pause: MAX_PAUSE,
+            json: true,
+            login,
+            source_login,
+        }
+        .run()
     })
 }
 

@@ -46,7 +46,6 @@ const SYNC_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct Filled {
     pub(crate) bytes: u64,
     pub(crate) accounts: Accounts,
-    pub(crate) all_are_strong: bool,
 }
 
 /// An unfinished checkpoint.
@@ -130,13 +129,12 @@ impl Plan<'_> {
             }
             (output, accounts, strong.all_are_strong())
         };
-        if let Some(accounts) = &accounts {
-            let numbering =
-                all_are_strong.then(|| account_entry(STRONG_DATABASES_KEY, b"all", now_ms()));
-            accounts.entries(now_ms()).chain(numbering).try_for_each(|entry| output.push(entry))?;
-        }
+        let numbering =
+            all_are_strong.then(|| account_entry(STRONG_DATABASES_KEY, b"all", now_ms()));
+        let users = accounts.iter().flat_map(|accounts| accounts.entries(now_ms()));
+        users.chain(numbering).try_for_each(|entry| output.push(entry))?;
         let saved = output.checkpoint.finish(&mut output.directory)?;
-        Ok(Filled { bytes: saved.bytes, accounts: accounts.unwrap_or_default(), all_are_strong })
+        Ok(Filled { bytes: saved.bytes, accounts: accounts.unwrap_or_default() })
     }
 }
 

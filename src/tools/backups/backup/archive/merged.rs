@@ -43,7 +43,7 @@ impl Plan<'_> {
         })
     }
 
-    /// Passes the keys to `push`. Returns the users, and whether databases 1 and 2 are strong.
+    /// Passes the keys to `push`. Returns the users, and whether the numbers 1 and 2 were open.
     pub(super) fn write_keys(
         &mut self,
         output: &OutputFile,

@@ -68,7 +68,7 @@ pub(super) struct Recovered<S> {
 struct Filter<S> {
     sink: S,
     accounts: Accounts,
-    /// Whether databases 1 and 2 are passed on.
+    /// Whether the levels quorum and eventual are passed on.
     has_levels: bool,
     has_weaker_keys: bool,
 }
@@ -421,7 +421,7 @@ fn shard_state_in(change: Change<'_>) -> Option<ShardState> {
     ShardState::decode(bytes)
 }
 
-/// Whether an entry has data of databases 1 and 2.
+/// Whether an entry has data of the levels quorum and eventual.
 fn is_of_levels(entry: Entry<'_>) -> bool {
     let db = match entry {
         Entry::Record(record) => record.db,

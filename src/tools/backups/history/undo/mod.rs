@@ -21,6 +21,7 @@ use base::shards::ShardId;
 use client::{
     BUSY_TIMEOUT, ConnectOptions, LazyOptions, Remote, Targets,
     loader::{Destination, IndexWriter, Loader, WrittenIndexes},
+    numbers,
 };
 use data::{audit::FlushKind, store::strong::StrongDb};
 use node::backup::Point;
@@ -55,6 +56,8 @@ const CHANGES_MAX: u32 = 1_000_000;
 /// An event this long before the latest one may be a part of the same mistake.
 const NEAR_MS: u64 = 60_000;
 const UNCHANGED: &str = "nothing was changed";
+const LEVELS_LOST: &str = "the levels quorum and eventual have no history, so their keys stay deleted. To get them \
+                           back, restore a backup. To do without them, name the databases with --only-db";
 const SINGLE_KEYS: &str = "For a slow or small deletion, use --all --since TIME. \
                            For an overwritten key, use --changes --match KEY";
 
@@ -101,8 +104,10 @@ struct Plan<'a> {
     notes: Vec<String>,
     /// Why the incident may be only a part of the mistake.
     rest: Option<String>,
-    /// If a collection lacks its old content after the undo: the keys that do, and how to get it.
+    /// If a collection or counter lacks its old content after the undo: the keys that do, and how to get it.
     incomplete: Option<String>,
+    /// Whether the incident may have flushed keys at the levels, and the user has not left those out.
+    lacks_levels: bool,
 }
 
 impl Undo<'_> {
@@ -146,7 +151,8 @@ impl Undo<'_> {
                 }
             }
             let left = session.carry_out(&mut plan, self.dry_run, listed)?;
-            let undone = Vec::from_iter(plan.incomplete.into_iter().chain(plan.rest));
+            let levels = plan.lacks_levels.then(|| LEVELS_LOST.to_owned());
+            let undone = Vec::from_iter(plan.incomplete.into_iter().chain(plan.rest).chain(levels));
             if undone.is_empty() {
                 return strict::check(self.strict, left);
             }
@@ -158,8 +164,13 @@ impl Undo<'_> {
         let (targets, login) = (Targets::parse(&self.node)?, (self.login)()?);
         let options = login.for_targets(&targets)?.required(true);
         let groups = sources::find(None, Some(&self.node), &|| Ok(login.clone()), &mut Vec::new())?;
-        let of_url = Destination::from_url(&targets)?
-            .and_then(|db| StrongDb::new(db.number().parse().ok()?));
+        let of_url = match Destination::from_url(&targets)? {
+            Some(Destination::Level(level)) => {
+                return Err(Failure::Refused(format!("the level {} has no history", level.name())));
+            }
+            Some(Destination::Numbered(number)) => StrongDb::new(number),
+            None => None,
+        };
         let only_db = match (of_url, self.into_db) {
             _ if !self.only_db.is_empty() => self.only_db.clone(),
             (Some(db), _) => vec![db],
@@ -298,6 +309,7 @@ impl Session<'_> {
             notes: Vec::new(),
             rest: None,
             incomplete: None,
+            lacks_levels: false,
         })
     }
 
@@ -385,17 +397,15 @@ impl Session<'_> {
                 "The weaker databases have no history. To get their keys back, restore a backup."
                     .to_owned(),
             );
+            plan.lacks_levels = self.filter.only_db.is_empty();
         }
-        if self.connect()?.run(client::Connection::all_databases_strong)? == Some(true) {
-            return Ok(());
-        }
-        let is_weak = |db: &StrongDb| Destination::Numbered(db.number()).is_strong() != Some(true);
-        let into = self.flags.into_db;
-        if let Some(db) = plan.lost.databases.iter().map(|db| into.unwrap_or(*db)).find(is_weak) {
-            return Err(Failure::Refused(format!(
-                "database {} is not strong; choose another with --into-db",
-                db.number()
-            )));
+        let used = plan.lost.databases.iter().map(|db| self.flags.into_db.unwrap_or(*db));
+        if used.map(|db| Destination::Numbered(db.number())).any(Destination::may_be_closed) {
+            let Remote { address, options, mut connection, .. } = self.connect()?;
+            let is_closed = numbers::are_closed(&mut connection, &address, &options);
+            if is_closed.map_err(|error| address.unreachable(&error))? {
+                return Err(numbers::refusal(&address));
+            }
         }
         Ok(())
     }
@@ -428,7 +438,7 @@ impl Session<'_> {
         });
         if is_preview {
             notes.extend(incomplete.map(|text| format!("After this undo, {text}")));
-        } else if rewritten.has_collection() {
+        } else if rewritten.has_cumulative() {
             plan.incomplete = incomplete;
         } else {
             notes.extend(incomplete.map(|text| format!("Note that {text}")));
@@ -529,7 +539,6 @@ impl Session<'_> {
             let loader =
                 loader.insert(Loader::connect(&self.targets, &self.options, plan.lost.count())?);
             (loader.pipeline.keeps_existing, loader.pipeline.kept_keys) = (true, Some(Vec::new()));
-            loader.pipeline.all_databases_strong()?;
             loader.watch_evictions()?;
         }
         let (overwrites, marks_all, tallies) =

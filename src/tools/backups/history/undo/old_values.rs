@@ -130,7 +130,7 @@ impl Session<'_> {
     fn unused_databases(&self, plan: &Plan<'_>) -> Result<Vec<StrongDb>, Failure> {
         let (mut remote, mut unused) = (self.connect()?, Vec::new());
         for db in StrongDb::all().filter(|db| *db != StrongDb::FIRST) {
-            if Destination::Numbered(db.number()).is_strong() == Some(true)
+            if !Destination::Numbered(db.number()).may_be_closed()
                 && !plan.lost.databases.contains(&db)
                 && self.flags.into_db != Some(db)
                 && remote.ask(&["SELECT", &db.number().to_string()])?.is_ok()

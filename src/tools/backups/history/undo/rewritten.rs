@@ -2,8 +2,8 @@
 //!
 //! After a flush, SADD, RPUSH or INCR begin with an empty key. The log has only their effect, so it can't tell them
 //! from a write that was meant to replace the key. The tool therefore merges nothing: it names these keys, and prints
-//! the command that gets their old values. It fails for a collection, but only warns of a string: most strings are
-//! replaced whole, and then lack nothing.
+//! the command that gets their old values. It fails for a value that clients add to, such as a collection or a counter.
+//! It only warns of other strings, which are usually replaced whole, and then lack nothing.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ pub(super) struct Rewritten(HashMap<KeyId, Old>);
 struct Old {
     /// A digest of the old value, until the key's first write since the incident has been seen.
     digest: Option<u64>,
-    is_collection: bool,
+    is_cumulative: bool,
 }
 
 impl Rewritten {
@@ -37,12 +37,12 @@ impl Rewritten {
     }
 
     pub(super) fn add(&mut self, db: StrongDb, key: &[u8], old: Option<&Value>) {
-        let is_collection = old.is_none_or(|old| old.kind().is_some());
-        self.0.insert(KeyId::of(db, key), Old { digest: old.map(digest), is_collection });
+        let is_cumulative = old.is_none_or(is_cumulative);
+        self.0.insert(KeyId::of(db, key), Old { digest: old.map(digest), is_cumulative });
     }
 
-    pub(super) fn has_collection(&self) -> bool {
-        self.0.values().any(|old| old.is_collection)
+    pub(super) fn has_cumulative(&self) -> bool {
+        self.0.values().any(|old| old.is_cumulative)
     }
 
     /// Forgets the keys that this entry gives their old values, as an earlier undo does. What clients have done to them
@@ -103,6 +103,13 @@ pub(super) fn includes(present: &Value, old: &Value) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether clients usually add to such a value: a collection, a counter or a HyperLogLog.
+fn is_cumulative(value: &Value) -> bool {
+    let Value::String(bytes) = value else { return true };
+    let number = str::from_utf8(bytes).ok().and_then(|text| text.parse::<f64>().ok());
+    number.is_some_and(f64::is_finite) || bytes.starts_with(b"HYLL")
 }
 
 fn digest(value: &Value) -> u64 {

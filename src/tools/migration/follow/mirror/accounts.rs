@@ -18,7 +18,8 @@ pub(crate) struct Accounts {
     /// Whether a command has changed the default user. Otherwise it comes from the nodes' `password-file`.
     is_default_stored: bool,
     events: String,
-    strong_databases: String,
+    /// Whether the [numbers 1 and 2](client::numbers) are open. They can't be closed again.
+    has_open_numbers: bool,
 }
 
 impl Accounts {
@@ -50,7 +51,7 @@ impl Accounts {
             users,
             is_default_stored: info.info_field("default_user_stored") != Some("0"),
             events: text_field(events, EVENTS),
-            strong_databases: info.info_field("strong_databases").unwrap_or_default().to_owned(),
+            has_open_numbers: info.info_field("strong_databases") == Some("all"),
         })
     }
 
@@ -63,8 +64,8 @@ impl Accounts {
     /// Whether a standby has all that it takes from this source.
     pub(crate) fn are_at(&self, standby: &Self) -> bool {
         self.users_to_replace(standby).is_empty()
-            && (&self.events, &self.strong_databases)
-                == (&standby.events, &standby.strong_databases)
+            && self.events == standby.events
+            && (standby.has_open_numbers || !self.has_open_numbers)
     }
 
     /// A password file is a setting of its nodes, so two clusters that both use theirs keep them.
@@ -83,8 +84,8 @@ impl Accounts {
         if self.events != old.events {
             send(target, &["CONFIG", "SET", EVENTS, &self.events])?;
         }
-        if self.strong_databases != old.strong_databases {
-            send(target, &["STRONGDATABASES", &self.strong_databases])?;
+        if self.has_open_numbers && !old.has_open_numbers {
+            send(target, &["STRONGDATABASES", "all"])?;
         }
         Ok(())
     }

@@ -1,7 +1,10 @@
 //! Keeps the versions of the target above those of a quorate source, because clients use them as fencing tokens.
 
-use base::probe::{Mutant, planted};
-use client::{LeaderClient, Remote, append_request};
+use base::{
+    probe::{Mutant, planted},
+    record::Version,
+};
+use client::{LeaderClient, Remote, loader::raise_request};
 use tool::Failure;
 
 use super::request::send;
@@ -28,12 +31,9 @@ impl Versions {
         if highest >> 64 <= self.sent || planted(Mutant::StandbyKeepsVersions) {
             return Ok(());
         }
-        let mut batch = Vec::new();
-        append_request(&["FOLLOW", "RAISE", &format!("{highest:032x}")], &mut batch);
-        let batch = String::from_utf8_lossy(&batch);
         for shard in status::fetch(target)? {
             let slot = shard.slots[0].0.to_string();
-            send(target, &["FOLLOW", "APPLY", &slot, "versions", "", "", &batch])?;
+            send(target, &raise_request(&slot, Version::from_bits(highest)))?;
         }
         self.sent = highest >> 64;
         Ok(())

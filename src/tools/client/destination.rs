@@ -1,4 +1,4 @@
-//! The database that `restore --to` or `import` writes a key to.
+//! A database of a cluster, such as the one that `restore --to` or `import` writes a key to.
 
 use base::record::Db;
 use data::store::strong::StrongDb;
@@ -8,9 +8,9 @@ use crate::Targets;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// [`Db::QUORUM`] or [`Db::EVENTUAL`], whatever the numbers 1 and 2 mean in the cluster.
+    /// [`Db::QUORUM`] or [`Db::EVENTUAL`].
     Level(Db),
-    /// The database with this number in the cluster, whatever its level.
+    /// The strong database with this number.
     Numbered(u8),
 }
 
@@ -18,12 +18,23 @@ impl Destination {
     /// Database 0, which a new connection has selected.
     pub const STRONG: Self = Self::Numbered(0);
 
+    /// The levels besides the strong one, each with the number that selects it.
+    pub const LEVELS: [(u64, Db); 2] = [(1001, Db::QUORUM), (1002, Db::EVENTUAL)];
+
     /// Parses a database number or the name of a level.
     pub fn parse(word: &str) -> Option<Self> {
         match Db::ALL.into_iter().find(|db| db.name() == word) {
             Some(Db::STRONG) => Some(Self::STRONG),
             Some(level) => Some(Self::Level(level)),
-            None => StrongDb::new(word.parse().ok()?).map(|db| Self::Numbered(db.number())),
+            None => Self::of_number(word.parse().ok()?),
+        }
+    }
+
+    /// Returns the database that SELECT chooses for a number.
+    pub fn of_number(number: u64) -> Option<Self> {
+        match Self::LEVELS.into_iter().find(|(own, _)| *own == number) {
+            Some((_, level)) => Some(Self::Level(level)),
+            None => StrongDb::new(number.try_into().ok()?).map(|db| Self::Numbered(db.number())),
         }
     }
 
@@ -31,9 +42,9 @@ impl Destination {
     /// `/0`.
     pub fn from_url(to: &Targets) -> Result<Option<Self>, Failure> {
         let parse = |number: u16| {
-            Self::parse(&number.to_string()).ok_or_else(|| {
+            Self::of_number(number.into()).ok_or_else(|| {
                 Failure::Refused(format!(
-                    "--to names database {number}, but there are only 0 to 15"
+                    "--to names database {number}, but there are only 0 to 15, 1001 and 1002"
                 ))
             })
         };
@@ -63,27 +74,34 @@ impl Destination {
         }
     }
 
-    /// Returns whether the database is strong, or `None` for the numbers 1 and 2, which are strong only in some
-    /// clusters.
-    pub fn is_strong(self) -> Option<bool> {
-        match self {
-            Self::Level(_) => Some(false),
-            Self::Numbered(number) => {
-                (![Db::QUORUM, Db::EVENTUAL].map(Db::number).contains(&number)).then_some(true)
-            }
-        }
+    pub const fn is_strong(self) -> bool {
+        matches!(self, Self::Numbered(_))
     }
 
-    /// Returns whether the two can be the same database, depending on the cluster.
-    pub fn may_be(self, other: Self) -> bool {
-        self.usual_number() == other.usual_number()
+    /// Whether this is database 1 or 2, which a cluster refuses while its [numbers are closed](crate::numbers).
+    pub const fn may_be_closed(self) -> bool {
+        matches!(self, Self::Numbered(1 | 2))
     }
+}
 
-    /// Returns the number that the database has in a cluster whose databases 1 and 2 are not strong.
-    pub const fn usual_number(self) -> u8 {
-        match self {
-            Self::Level(db) => db.number(),
-            Self::Numbered(number) => number,
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_and_their_own_numbers_mean_levels() {
+        for (word, expected) in [
+            ("1", Some(Destination::Numbered(1))),
+            ("2", Some(Destination::Numbered(2))),
+            ("strong", Some(Destination::STRONG)),
+            ("quorum", Some(Destination::Level(Db::QUORUM))),
+            ("1001", Some(Destination::Level(Db::QUORUM))),
+            ("1002", Some(Destination::Level(Db::EVENTUAL))),
+            ("16", None),
+            ("257", None),
+            ("1000", None),
+        ] {
+            assert_eq!(Destination::parse(word), expected, "{word}");
         }
     }
 }
