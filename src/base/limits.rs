@@ -261,11 +261,14 @@ pub struct Timing {
     pub dial: Millis,
     /// The first delay before reconnecting. It doubles up to `redial_max`, with jitter.
     pub redial_min: Millis,
+    /// The longest delay. A member that has lost its disk may learn only from a dial that it is one.
     pub redial_max: Millis,
     /// Slot digests are compared with each peer at least this often. That finds records whose
     /// sender failed before they had reached everyone.
     pub repair: Millis,
-    /// The maximum clock skew. A node whose clock is further than this from those of a majority uses their time.
+    /// A node whose clock is further than this from those of a majority uses their time.
+    pub skew_tolerated: Millis,
+    /// The maximum clock skew. A clock that is further than this from those of a majority counts as wrong.
     pub skew_max: Millis,
     /// How long a request waits without a leader or a majority, and the timeout of an operation in database 1. The
     /// request is then answered NOREPLICAS if nothing was written, otherwise INDOUBT. Clients time out after 2 or 3
@@ -291,8 +294,9 @@ impl Timing {
         silence: Millis(450),
         dial: Millis(1000),
         redial_min: Millis(25),
-        redial_max: Millis(1000),
+        redial_max: Millis(100),
         repair: Millis(10_000),
+        skew_tolerated: Millis(1000),
         skew_max: Millis(60_000),
         request: Millis(1800),
         progress: Millis(10_000),

@@ -60,6 +60,47 @@ fn a_password_file_without_effect_is_a_warning_and_a_reset_lets_it_count_at_all_
 }
 
 #[test]
+fn the_wiped_first_node_of_a_grown_cluster_answers_no_request_as_an_empty_cluster() {
+    let mut nodes = Nodes::start(1);
+    let (port, first) = (free_ports(1)[0], nodes.ports[0]);
+    let mut args = serve_args(port, &[], nodes.data.path());
+    args.extend(["--join".to_owned(), format!("localhost:{first}")]);
+    let _second = Process::start(&args);
+    wait_until("a second voter", || nodes.client(0).info("replication").contains("link=up"));
+    wait_until("the lock", || first_reply(port, "SET lock alice") == "OK");
+    nodes.kill(0);
+    fs::remove_dir_all(nodes.directory(0)).expect("it is ours");
+
+    // The second start has the directory that the first one has made.
+    for _ in 0..2 {
+        let _wiped = Process::start(&nodes.args(0));
+        let reply = first_reply(first, "SET lock bob NX");
+        assert!(reply.starts_with("NOREPLICAS"), "{reply}");
+    }
+}
+
+#[test]
+fn a_replaced_password_file_counts_although_the_rules_of_the_default_user_have_changed() {
+    let folder = tempfile::tempdir().expect("a place for tests");
+    let file = private_file(folder.path(), "password", "first\n");
+    let nodes = Nodes::prepare(1, &["--password-file", &file]);
+    let node = Process::start(&nodes.args(0));
+    let (port, replace) = (nodes.ports[0], |text| private_file(folder.path(), "password", text));
+    let accepts = |password: &str| first_reply(port, &format!("AUTH {password}")) == "OK";
+    assert!(accepts("first"));
+    let mut admin = nodes.client(0);
+    assert_eq!([admin.ask("AUTH first"), admin.ask("ACL SETUSER default -flushall")], ["OK"; 2]);
+
+    replace("second\n");
+    wait_until("the new password", || accepts("second"));
+    assert!(!accepts("first") && admin.ask("FLUSHALL").starts_with("NOPERM"));
+    drop(node);
+    replace("third\n");
+    let _restarted = Process::start(&nodes.args(0));
+    assert_eq!(["third", "second", "first"].map(accepts), [true, false, false]);
+}
+
+#[test]
 fn the_password_variable_of_the_subcommands_is_a_warning_at_a_node() {
     let folder = tempfile::tempdir().expect("a place for tests");
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));

@@ -83,6 +83,7 @@ fn the_port_for_http_serves_pages_and_nothing_else() {
         assert!(reply.starts_with(&format!("HTTP/1.1 {status} ")), "{reply}");
     }
     let mut admin = nodes.client(0);
+    assert_eq!(admin.ask("CLIENT SETNAME billing"), "OK");
     assert_eq!(admin.ask("GET smuggled"), "Not Found");
     assert_eq!(admin.ask("CONFIG SET requirepass sesame maxclients 3"), "OK");
     let mut idle: Vec<Client> = (0..50).map(|_| Client::connect(http)).collect();
@@ -90,6 +91,7 @@ fn the_port_for_http_serves_pages_and_nothing_else() {
     assert_eq!(nodes.client(0).ask("AUTH sesame"), "OK");
     let (_, status) = get(http, "/status.json", "");
     assert!(status.contains("\"command\":\"GET\"") && !status.contains("smuggled"), "{status}");
+    assert!(status.contains("\"client\":\"\"") && !status.contains("billing"), "{status}");
 }
 
 #[test]

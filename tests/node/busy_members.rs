@@ -38,6 +38,7 @@ fn a_cut_off_leader_with_slow_reads_steps_down_and_fails_its_requests() {
 #[test]
 fn followers_report_a_busy_leader_and_accept_a_kill_only_while_its_script_runs() {
     let mut three = Three::new();
+    assert_eq!(three.ask(0, "ACL SETUSER viewer on >pw +status"), "+OK");
     let leader = three.cluster.freeze(three.nodes[0]);
     let task = Task {
         turn: 1,
@@ -53,6 +54,8 @@ fn followers_report_a_busy_leader_and_accept_a_kill_only_while_its_script_runs()
     }
     let status = three.ask(1, "STATUS");
     assert!(status.contains("busy for 3 s with EVALSHA from 10.0.0.9:7"), "{status}");
+    let limited = three.ask(1, "AUTH viewer pw\r\nSTATUS");
+    assert!(limited.contains("with EVALSHA, and") && !limited.contains("10.0.0.9"), "{limited}");
     assert_eq!(three.ask(1, "SCRIPT KILL"), "+OK");
     three.cluster.thaw(three.nodes[0], leader);
     let (leader, now) = three.cluster.drive(three.nodes[0]).expect("it runs");

@@ -140,6 +140,17 @@ fn a_shard_that_joins_takes_the_users_and_the_password_file_of_the_first() {
     set_file(&mut shards, SECOND, "own");
     all_answer(&mut shards, 0..6, "AUTH next", "+OK");
 
+    // The file still counts after a change of the default user's rules, which ends no earlier login.
+    assert_eq!(shards.ask(4, "AUTH next\r\nACL SETUSER default -flushall"), "+OK +OK");
+    let earlier = shards.0.connect(4);
+    assert_eq!(shards.say(earlier, "AUTH next"), "+OK");
+    set_file(&mut shards, FIRST, "last");
+    all_answer(&mut shards, 0..6, "AUTH last", "+OK");
+    assert_eq!(shards.say(earlier, "PING"), "+PONG");
+    let late = shards.0.connect(4);
+    shards.0.send(late, b"AUTH next\r\n");
+    assert!(shards.heard(late, 300).starts_with("-WRONGPASS"));
+
     // A member that has lost its disk gets them from its shard.
     crash(&mut shards, 0..4);
     shards.0.start(3);

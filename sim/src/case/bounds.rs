@@ -91,6 +91,8 @@ pub(super) struct TimingShape {
     #[serde(with = "MillisShape")]
     repair: Millis,
     #[serde(with = "MillisShape")]
+    skew_tolerated: Millis,
+    #[serde(with = "MillisShape")]
     skew_max: Millis,
     #[serde(with = "MillisShape")]
     request: Millis,

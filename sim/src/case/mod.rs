@@ -3,7 +3,7 @@
 //! A case is drawn from a seed, and a simulator runs it. The simulator decides only details, such as the latency of a
 //! message, and derives them from the same seed. A case does not depend on a simulator, so either simulator can run it.
 
-use base::limits::Limits;
+use base::limits::{Limits, Timing};
 pub use config::{Chop, Config, Disks};
 pub use draw::Options;
 pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Peers, Remedy, Room, Way, When};
@@ -141,12 +141,16 @@ impl Case {
         self.clocks_apart_us(end_us) + self.outvoted_drift_us() + 2000
     }
 
-    /// How far the time of a node can drift while its wall clock is outvoted. The node then advances the last agreed
-    /// time by its monotonic clock. That time is from a heartbeat before the jump, so it is at most `silence` old.
+    /// How far the time of a node can be off while its wall clock is outvoted. The node then advances the last agreed
+    /// time by its monotonic clock. That time is from a heartbeat before the jump, so it is at most `silence` old. If
+    /// the other clocks are not close to it, the node takes one of theirs, which it knows to within a round trip.
     fn outvoted_drift_us(&self) -> u64 {
-        let Some(leases) = self.config.leases.as_ref().filter(|_| self.is_outvoted()) else {
+        if !self.is_outvoted() {
             return 0;
-        };
+        }
+        let is_estimated = !self.faults.is_empty() && self.exceeds_tolerance();
+        let trip_us = if is_estimated { 2000 * self.config.slowest_ms() } else { 0 };
+        let Some(leases) = &self.config.leases else { return trip_us };
         let drift_us = |fault: &Fault| match fault.kind {
             FaultKind::ClockJump { node, .. } => {
                 let for_ms = fault.for_ms + self.config.timing.silence.0;
@@ -154,7 +158,14 @@ impl Case {
             }
             _ => 0,
         };
-        self.faults.iter().map(drift_us).sum()
+        trip_us + self.faults.iter().map(drift_us).sum::<u64>()
+    }
+
+    /// Whether the clocks differ by so much that a node may use another's time, even without an outvoted jump.
+    fn exceeds_tolerance(&self) -> bool {
+        let Timing { skew_tolerated, skew_max, .. } = self.config.timing;
+        skew_tolerated < skew_max
+            && self.clocks_apart_us(self.quiet_at_ms() * 1000) > skew_tolerated.0 * 1000
     }
 
     /// The largest difference between any two clocks until `end_us`.
@@ -185,11 +196,19 @@ impl Case {
     /// Returns whether the only faults are jumps of one node's clock that are so large that the other nodes' clocks
     /// outvote it. Such jumps have no effect, apart from [`Self::outvoted_drift_us`].
     fn is_outvoted(&self) -> bool {
-        let far_ms = 2 * self.config.timing.skew_max.0;
+        /// By this time all nodes have compared their clocks.
+        const COMPARED_MS: u64 = 1500;
+        let timing = &self.config.timing;
+        let far_ms = |fault: &Fault| match fault.at_ms() {
+            Some(at_ms) if at_ms >= COMPARED_MS.max(self.config.start_ms) => {
+                (4 * timing.skew_tolerated.0).min(2 * timing.skew_max.0)
+            }
+            Some(_) | None => 2 * timing.skew_max.0,
+        };
         let first = self.faults.first().map(|fault| fault.kind.nodes());
         let alone = |fault: &Fault| match fault.kind {
             FaultKind::ClockJump { by_ms, .. } => {
-                by_ms.unsigned_abs() > far_ms && Some(fault.kind.nodes()) == first
+                by_ms.unsigned_abs() > far_ms(fault) && Some(fault.kind.nodes()) == first
             }
             _ => false,
         };
@@ -198,6 +217,9 @@ impl Case {
 
     /// The nodes whose clocks are set back during the run, so that they show some time twice.
     pub fn clocks_set_back(&self) -> Vec<usize> {
+        if self.exceeds_tolerance() {
+            return (0..self.config.nodes).collect();
+        }
         let has_effect = !self.is_outvoted() || self.outvoted_drift_us() > 0;
         let nodes = self.faults.iter().flat_map(|fault| match fault.kind {
             FaultKind::ClockJump { .. } if has_effect => fault.kind.nodes(),
@@ -225,11 +247,6 @@ impl Case {
         self.sessions.clear();
         self.roles = None;
         self.workload.steps.retain(|step| !step.is_backup());
-        // In turmoil a dropped connection closes gracefully, which would complete a partial inline command.
-        for step in &mut self.workload.steps {
-            let text = self.workload.dialects[step.client] == Dialect::Text;
-            step.torn = step.torn.filter(|torn| !(text && torn.leaves()));
-        }
         self
     }
 

@@ -7,8 +7,8 @@
 //!
 //! In the event simulator, [`Watches`] observes the replica during an iteration, in every database. In addition, as
 //! long as no node loses durable data, some keys must exist if nobody deletes them: in databases 1 and 2 those that the
-//! node itself acknowledged or returned, and in database 0 those that were acknowledged by a cluster of one node. In a
-//! larger cluster, a node without a majority may lack an acknowledged write to database 0.
+//! node itself acknowledged or returned, and in database 0 those that any node acknowledged. There a key must also be
+//! missing if its last write is an acknowledged DEL.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -250,8 +250,33 @@ struct Known<'h> {
     /// When a client first tried to delete each key.
     gone_us: BTreeMap<(u8, &'h [u8]), u64>,
     flushed_us: BTreeMap<u8, u64>,
-    /// By database and node: the time from which the node is known to have each key, unless something deletes it.
-    there_us: BTreeMap<(u8, usize), BTreeMap<&'h [u8], u64>>,
+    /// By [`holder`]: the time from which it is known to have each key, unless something deletes it.
+    there_us: BTreeMap<(u8, Option<usize>), BTreeMap<&'h [u8], u64>>,
+}
+
+/// Returns the database of a request, and its node unless all nodes must answer alike.
+fn holder(entry: &Entry) -> (u8, Option<usize>) {
+    (entry.db, (entry.db != 0).then_some(entry.node))
+}
+
+/// Whether a DEL of a key in database 0 was acknowledged before `listing` began, and no other write of that key can
+/// have taken effect between the two.
+fn is_deleted(observed: &Observed, key: &[u8], listing: &Entry) -> bool {
+    let is_about_key = |entry: &&Entry| {
+        let has_begun = listing.end_us.is_none_or(|end_us| entry.start_us <= end_us);
+        entry.db == 0 && has_begun && entry.op.keys().iter().any(|it| it.as_bytes() == key)
+    };
+    let certain_end = |entry: &Entry| {
+        entry.end_us.filter(|_| !matches!(entry.outcome, Outcome::InDoubt | Outcome::Unknown))
+    };
+    let (deletions, others): (Vec<_>, Vec<_>) = (observed.history.iter().filter(is_about_key))
+        .filter(|entry| !entry.op.is_read() && entry.outcome != Outcome::Refused)
+        .partition(|entry| matches!(entry.op, Op::Del { .. }));
+    deletions.iter().any(|deletion| {
+        matches!(deletion.outcome, Outcome::Count(_))
+            && deletion.end_us.is_some_and(|end_us| end_us < listing.start_us)
+            && others.iter().all(|it| certain_end(it).is_some_and(|us| us < deletion.start_us))
+    })
 }
 
 impl<'h> Known<'h> {
@@ -285,24 +310,23 @@ impl<'h> Known<'h> {
                     known.written_us.entry(key).or_insert(entry.start_us);
                 }
             }
-            known.learn(observed, entry);
+            known.learn(entry);
         }
         known
     }
 
     /// Records the keys that, according to the reply to `entry`, exist on its node.
-    fn learn(&mut self, observed: &Observed, entry: &'h Entry) {
+    fn learn(&mut self, entry: &'h Entry) {
         let Some(end_us) = entry.end_us else { return };
-        let alone = observed.quorum == 1 && !observed.members_change;
         let keys: Vec<&[u8]> = match (&entry.op, &entry.outcome) {
-            (Op::Set { key, .. }, Outcome::Done) if entry.db != 0 || alone => vec![key.as_bytes()],
+            (Op::Set { key, .. }, Outcome::Done) => vec![key.as_bytes()],
             (Op::Get { key }, Outcome::Value(_)) if entry.db == 2 => vec![key.as_bytes()],
             (Op::Keys { .. } | Op::Scan { .. }, Outcome::Page { keys, .. }) if entry.db != 0 => {
                 keys.iter().map(Vec::as_slice).collect()
             }
             _ => return,
         };
-        let there = self.there_us.entry((entry.db, entry.node)).or_default();
+        let there = self.there_us.entry(holder(entry)).or_default();
         for key in keys {
             there.entry(key).and_modify(|us| *us = end_us.min(*us)).or_insert(end_us);
         }
@@ -323,13 +347,15 @@ impl<'h> Known<'h> {
     fn owed(&self, observed: &'h Observed, entries: &[usize]) -> BTreeSet<&'h [u8]> {
         let (first, last) = (entries[0], entries[entries.len() - 1]);
         let (first, end) = (&observed.history[first], &observed.history[last]);
-        let (db, node, until_us) = (end.db, end.node, end.end_us.unwrap_or(u64::MAX));
+        let (db, until_us) = (end.db, end.end_us.unwrap_or(u64::MAX));
         let held = observed.held.get(&last).into_iter().flatten();
         // A key that was written during the iteration may have been missing for a moment.
         let held = held.filter(|(key, written)| !**written || !self.may_go(db, key, until_us));
         let mut owed: BTreeSet<&[u8]> = held.map(|(key, _)| key.as_slice()).collect();
-        if observed.no_data_lost && entries.iter().all(|at| observed.history[*at].node == node) {
-            let there = self.there_us.get(&(db, node)).into_iter().flatten();
+        if observed.no_data_lost
+            && entries.iter().all(|at| holder(&observed.history[*at]) == holder(end))
+        {
+            let there = self.there_us.get(&holder(end)).into_iter().flatten();
             let there = there.filter(|(_, us)| **us < first.start_us).map(|(key, _)| *key);
             // After a long absence a node drops the writes that no other node has, and saves them to a file.
             let is_saved = |key: &[u8]| {
@@ -360,6 +386,9 @@ impl<'h> Known<'h> {
                 let asked = |us: &u64| entry.end_us.is_some_and(|end_us| *us <= end_us);
                 if !self.written_us.get(&(entry.db, key)).is_some_and(asked) {
                     return of(key, entry, "showed what nobody had written to");
+                }
+                if entry.db == 0 && observed.no_data_lost && is_deleted(observed, key, entry) {
+                    return of(key, entry, "showed what had been deleted to");
                 }
                 if !key.starts_with(entry.op.prefix().unwrap_or_default().as_bytes()) {
                     return of(key, entry, "showed what was not asked for to");
@@ -489,6 +518,22 @@ mod tests {
     }
 
     #[test]
+    fn in_database_0_every_node_shows_the_acknowledged_writes_of_all() {
+        let listed = |keys: &[&str]| {
+            let history = [
+                samples::set("old", "v1", 1, (1, Some(3))),
+                samples::set("new", "v2", 1, (1, Some(5))),
+                samples::del("old", 1, (6, 8), 1),
+                page(0, 0, keys, (10, 20)),
+            ];
+            judge(history.map(|entry| Entry { db: 0, ..entry }).into(), BTreeMap::new())
+        };
+        assert_eq!(listed(&["new"]), None);
+        assert!(listed(&[]).is_some_and(|why| why.contains("key new")));
+        assert!(listed(&["new", "old"]).is_some_and(|why| why.contains("had been deleted")));
+    }
+
+    #[test]
     fn a_pattern_limits_the_keys() {
         let of = |prefix: &str, keys: &[&str]| {
             page(0, 0, keys, (10, 20)).asking(Op::Keys { prefix: prefix.to_owned() })
@@ -549,7 +594,6 @@ mod tests {
             vec![set, strong(page(0, 0, keys, (10, 20)))]
         };
         let held = |written| BTreeMap::from([(1, Held::from([(b"k".to_vec(), written)]))]);
-        assert_eq!(judge(history(&[]), BTreeMap::new()), None);
         assert_eq!(judge(history(&["k"]), held(false)), None);
         assert!(judge(history(&[]), held(false)).is_some());
         assert!(judge(history(&[]), held(true)).is_some());

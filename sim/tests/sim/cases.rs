@@ -262,7 +262,7 @@ fn wait_may_count_a_node_that_has_collected_the_tombstone_of_a_later_delete() {
 }
 
 #[test]
-fn a_leader_without_a_majority_counts_its_committed_keys() {
+fn a_leader_without_a_majority_counts_no_uncommitted_keys() {
     let case = Case::from_json(include_str!("../../cases/exact/cut_off_leader_counts_keys.json"))
         .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Turmoil).failure, None);

@@ -9,10 +9,14 @@
 //! majority time that it knows. If that lasts, it avoids leading the strong databases and refuses writes in databases 1
 //! and 2. If no majority agrees on a time, the clock that has jumped is wrong. Among clocks that were never confirmed,
 //! the one that is ahead is wrong, since a value that expires too early is lost.
+//!
+//! A clock counts as wrong only at a minute's distance, but far less is enough to free a lock early. So among the clocks
+//! that are right, a node uses the median's time if its own is more than a second away. That has no other consequence.
 
 use std::hash::{Hash, Hasher};
 
 use base::{
+    limits::Timing,
     members::MEMBERS_MAX,
     probe::{Hook, Mutant, planted, reached},
     record::NodeId,
@@ -48,22 +52,52 @@ impl Bounds {
     }
 }
 
+/// The last reading of a member's clock.
+#[derive(Clone, Copy, Debug, Default)]
+struct Reading {
+    wall_ms: u64,
+    received_at: Option<Instant>,
+    /// Whether it contradicts the bounds that are held, and waits for another reading to confirm that.
+    is_unconfirmed: bool,
+}
+
+impl Reading {
+    /// Records a new reading that is `gap` milliseconds outside the held bounds, and returns whether it counts.
+    ///
+    /// Both nodes read their clocks at the start of a turn, so after a long turn a reading can be seconds off. Only the
+    /// first one of a turn counts, and it takes two to show that a clock was set.
+    fn admits(&mut self, now: Instant, wall_ms: u64, gap: u64) -> bool {
+        if self.wall_ms == wall_ms || self.received_at == Some(now) {
+            return false;
+        }
+        let is_unconfirmed = gap > 0 && !self.is_unconfirmed;
+        *self = Self { wall_ms, received_at: Some(now), is_unconfirmed };
+        !is_unconfirmed
+    }
+}
+
 /// This node's wall clock, compared with those of the other members.
 #[derive(Clone, Debug)]
 pub struct Clock {
     quorum: usize,
     /// Two clocks agree if they are at most this many milliseconds apart.
     apart_max: u64,
+    /// The local clock is used if it is at most this many milliseconds from the median.
+    tolerance: u64,
     /// How long the local clock may disagree before it counts as wrong. If all clocks are set at once, a node learns of
     /// the others a little later.
     grace: Millis,
     own: Offset,
     /// Offset of the last time on which a majority agreed.
     known: Option<Offset>,
+    /// Offset of the last time that was within the tolerance of the median.
+    median: Option<Offset>,
     /// Offset of the time to use, if that is not the local clock's.
     instead: Option<Offset>,
     /// The clocks of the other members, indexed by `NodeId::bit`.
     others: Vec<Option<Bounds>>,
+    /// Their last readings, with the same index.
+    readings: Vec<Reading>,
     doubted_since: Option<Instant>,
     wrong: bool,
 }
@@ -76,15 +110,18 @@ impl Hash for Clock {
 }
 
 impl Clock {
-    pub(crate) fn new(members: usize, apart_max: Millis, grace: Millis, now: Now) -> Self {
+    pub(crate) fn new(members: usize, timing: &Timing, grace: Millis, now: Now) -> Self {
         Self {
             quorum: members / 2 + 1,
-            apart_max: apart_max.0,
+            apart_max: timing.skew_max.0,
+            tolerance: timing.skew_tolerated.0.min(timing.skew_max.0),
             grace,
             own: beyond(now.wall_ms, now.mono),
             known: None,
+            median: None,
             instead: None,
             others: vec![None; members],
+            readings: vec![Reading::default(); members],
             doubted_since: None,
             wrong: false,
         }
@@ -94,6 +131,7 @@ impl Clock {
     pub(crate) fn set_quorum(&mut self, quorum: usize) {
         self.quorum = quorum;
         self.others.resize(MEMBERS_MAX, None);
+        self.readings.resize(MEMBERS_MAX, Reading::default());
     }
 
     /// Returns the time to use in a turn, given the readings of this machine's clocks.
@@ -120,15 +158,16 @@ impl Clock {
     /// clock.
     pub fn on_received(&mut self, now: Instant, from: NodeId, asked_ms: u64, wall_ms: u64) {
         let Some(held) = self.others.get_mut(from.bit()) else { return };
-        let wall_ms = wall_ms.min(WALL_MAX) as Offset;
-        let most = wall_ms - asked_ms.min(millis(now)) as Offset;
-        let received = Bounds { least: wall_ms - millis(now) as Offset, most };
+        let shown = wall_ms.min(WALL_MAX) as Offset;
+        let most = shown - asked_ms.min(millis(now)) as Offset;
+        let received = Bounds { least: shown - millis(now) as Offset, most };
+        let gap = held.map_or(0, |held| (received.least - held.most).max(held.least - most).max(0))
+            as u64;
+        let is_admitted =
+            self.readings[from.bit()].admits(now, wall_ms, gap) || gap > self.apart_max;
         // A longer round trip gives wider bounds, which are ignored unless they show that the clock was set.
-        let vague = |held: &Bounds| {
-            let apart = received.least > held.most || received.most < held.least;
-            !apart && received.most - received.least > held.most - held.least
-        };
-        if !held.as_ref().is_some_and(vague) {
+        let is_better = |held: Bounds| gap > 0 || most - received.least <= held.most - held.least;
+        if held.is_none_or(|held| is_admitted && is_better(held)) {
             *held = Some(received);
         }
         self.decide(now);
@@ -176,6 +215,14 @@ impl Clock {
     /// Returns by how many milliseconds at least a member's clock is ahead of the local one; negative if it is behind.
     pub fn offset_ms(&self, member: NodeId) -> Option<i64> {
         Some((*self.others.get(member.bit())?)?.away_from(self.own))
+    }
+
+    /// Returns by how many milliseconds at least the time that a member uses is ahead of the one that this node uses. A
+    /// member whose clock is beyond the tolerance does not use that clock.
+    pub fn used_offset_ms(&self, member: NodeId) -> i64 {
+        let seen = self.others.get(member.bit()).copied().flatten();
+        let offset = seen.map(|seen| seen.away_from(self.instead.unwrap_or(self.own)));
+        offset.filter(|offset| offset.unsigned_abs() <= self.tolerance).unwrap_or(0)
     }
 
     /// Describes how far the local clock is off.
@@ -230,8 +277,34 @@ impl Clock {
             let behind = behind.map(|seen| seen.least).min().filter(|_| self.known.is_none());
             (moved.or(behind), moved.or(behind).is_some())
         };
-        self.instead = instead;
+        self.instead = self.refine(instead, heard);
         self.doubted_since = doubted.then(|| self.doubted_since.unwrap_or(now));
+    }
+
+    /// Returns the time to use instead of the local clock, if any. `rough` is the same decision with the margin
+    /// `apart_max`, and `clocks` are those of the other members.
+    fn refine(&mut self, rough: Option<Offset>, mut clocks: Vec<Bounds>) -> Option<Offset> {
+        let (own, tolerance) = (self.own, self.tolerance as Offset);
+        clocks.push(Bounds { least: own, most: own });
+        clocks.retain(|clock| self.agree(*clock, rough.unwrap_or(own)));
+        let is_median = |time: &Offset| {
+            let distances = || clocks.iter().map(|clock| clock.away_from(*time));
+            distances().filter(|ahead| *ahead <= tolerance).count() >= self.quorum
+                && distances().filter(|ahead| *ahead >= -tolerance).count() >= self.quorum
+        };
+        // The bound that is nearer to the local clock lies between the two clocks, however long the round trip was.
+        let shown = || clocks.iter().map(|clock| own + clock.away_from(own));
+        let mut times =
+            rough.is_none().then_some(own).into_iter().chain(self.median).chain(shown());
+        if let Some(time) = times.find(is_median) {
+            self.median = Some(time);
+            return (time != own || rough.is_some()).then_some(time);
+        }
+        // Without a median, the last one still counts. If there never was one, the slowest clock does.
+        let slowest = || shown().min().filter(|_| clocks.len() >= self.quorum);
+        let is_apart =
+            |time: &Offset| (self.tolerance + 1..=self.apart_max).contains(&time.abs_diff(own));
+        rough.or_else(|| self.median.or_else(slowest).filter(is_apart))
     }
 }
 
@@ -270,7 +343,7 @@ mod tests {
     impl World {
         fn new(off: &[i64]) -> Self {
             let now = Now { mono: Instant::ZERO, wall_ms: (EPOCH + off[0]) as u64 };
-            let clock = Clock::new(off.len(), Millis(60_000), PATIENCE, now);
+            let clock = Clock::new(off.len(), &Timing::DEFAULT, PATIENCE, now);
             Self { clock, mono: Instant::ZERO, off: off.iter().copied().map(Some).collect() }
         }
 
@@ -324,6 +397,51 @@ mod tests {
                 assert_eq!(world.later(), (0, false));
             }
         }
+    }
+
+    #[test]
+    fn a_clock_that_is_seconds_away_is_not_used_and_is_not_wrong() {
+        for by in [45_000, -45_000, 1200, -1200] {
+            for members in [3, 4, 5] {
+                let mut off = vec![0; members];
+                off[0] = by;
+                assert_eq!(World::new(&off).later(), (0, false), "{off:?} from the start");
+                off.reverse();
+                assert_eq!(World::new(&off).later(), (0, false), "{off:?} from the start");
+            }
+            for members in [2, 3, 5] {
+                let mut world = World::new(&vec![0; members]);
+                world.later();
+                world.off[0] = Some(by);
+                assert_eq!(world.read(), 0, "in the very turn");
+                assert_eq!((world.later(), world.clock.ahead_ms()), ((0, false), by));
+                assert_eq!(world.clock.used_offset_ms(NodeId(1)), 0);
+                world.off = vec![Some(by); members];
+                assert_eq!(world.later(), (by, false), "all clocks are set");
+            }
+        }
+        assert_eq!(World::new(&[900, 0, 0]).later(), (900, false));
+    }
+
+    #[test]
+    fn the_time_of_the_majority_outlasts_one_of_its_members() {
+        for (off, third) in [([45_000, 0, 0], 1), ([-45_000, 0, 0], 1), ([0, -45_000, 0], 2)] {
+            let mut world = World::new(&off);
+            world.later();
+            world.off[third] = None;
+            assert_eq!(world.later(), (0, false), "{off:?}");
+        }
+        let mut started = World::new(&[45_000, 0, 0]);
+        started.off[2] = None;
+        assert_eq!(started.later(), (0, false), "of two clocks the slower one counts");
+    }
+
+    #[test]
+    fn clocks_that_all_differ_meet_at_their_median() {
+        for off in [&[45_000, 0, -9000][..], &[0, 45_000, -9000], &[-9000, 45_000, 0]] {
+            assert_eq!(World::new(off).later(), (0, false), "{off:?}");
+        }
+        assert_eq!(World::new(&[HOUR, 45_000, 0, 0, 0]).later(), (0, true));
     }
 
     #[test]
@@ -389,6 +507,26 @@ mod tests {
             world.clock.slowest_ms(world.mono).map(|ms| ms + 100 >= world.shown(0).expect("ours")),
             Some(true)
         );
+    }
+
+    #[test]
+    fn a_long_turn_at_either_end_does_not_move_the_time() {
+        for is_own_turn in [false, true] {
+            let mut world = World::new(&[0, 0, 0]);
+            world.later();
+            let (begin, begin_ms) = (world.mono, millis(world.mono));
+            for (step, id) in
+                (1..50).flat_map(|step| [(step * 100, NodeId(1)), (step * 100, NodeId(2))])
+            {
+                let wall_ms = EPOCH as u64 + begin_ms;
+                if is_own_turn {
+                    world.clock.on_received(begin + Millis(1), id, begin_ms, wall_ms + 2000 + step);
+                } else {
+                    world.clock.on_received(begin + Millis(5000), id, begin_ms + step, wall_ms);
+                }
+                assert_eq!(world.clock.ahead_ms(), 0, "{is_own_turn} {step}");
+            }
+        }
     }
 
     #[test]

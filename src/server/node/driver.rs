@@ -74,6 +74,9 @@ pub struct Access {
     /// The address that the HTTP port is bound to.
     pub http_ip: Option<IpAddr>,
     pub refusals: Refusals,
+    /// Whether other nodes may have this one as a member although it knows of none, as after the loss of its disk.
+    /// Clients then wait at the start until such nodes have had time to connect.
+    pub may_be_member: bool,
 }
 
 /// Requests that a node refuses, because it would not do what they ask for.

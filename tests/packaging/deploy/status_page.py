@@ -65,8 +65,14 @@ def check_healthy(browser: Browser, nodes: list[Node]) -> None:
     shows_of_each_member(browser, node, 3)
     shows(browser, "#events", "started with version")
     shows(browser, "#databases small", "db2:\xa01")
+    # Only the main port names clients.
+    assert MARKUP not in "".join(browser.run(each("#slow tbody tr", "innerText")))
+    browser.ask("Page.navigate", url=f"http://127.0.0.1:{node.port}/")
+    shows(browser, "#slow small", MARKUP)
     rows = browser.run(each("#slow tbody tr", "innerText.split(/\\s+/)"))
     assert [(row[1], row[4]) for row in rows if row[0] == "SET"] == [(MARKUP, "3")], "one group, and markup stays text"
+    browser.ask("Page.navigate", url=f"http://127.0.0.1:{node.http}/")
+    shows(browser, "#leaders", "3 of 3")
     assert browser.complaints == [], browser.complaints
 
 

@@ -160,6 +160,8 @@ impl Config {
         {
             *offset_ms = clock.by_ms;
             self.timing.skew_max = Millis(clock.skew_max_ms);
+            // The scenario needs a node that uses such a clock.
+            self.timing.skew_tolerated = self.timing.skew_max;
         }
     }
 }

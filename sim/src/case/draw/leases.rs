@@ -29,6 +29,10 @@ pub(super) fn add(case: &mut Case) {
     let (drift, pauses_within_turns) = (chance.pick(&[0, DRIFT_PPM]), chance.percent(50));
     // Shards rely on monotonic clocks that drift far less than leases allow.
     let drift = if case.shards.is_some() { 0 } else { drift };
+    if drift > 0 {
+        // A node would take such a drift between its two clocks for a jump of the wall clock.
+        config.timing.skew_tolerated = config.timing.skew_max;
+    }
     config.leases = Some(Leases {
         durations_ms: (0..config.nodes).map(|_| chance.pick(&durations)).collect(),
         drifts_ppm: (0..config.nodes).map(|_| chance.pick(&[-drift, 0, drift])).collect(),

@@ -414,6 +414,8 @@ impl Schedule<'_> {
         let mut at_ms = self.config.start_ms.max(1500);
         while at_ms < self.config.span_ms {
             let (by_ms, for_ms) = (hours(&mut self.chance), self.chance.between(100, 3000));
+            // Half of the steps are of 9 to 45 s, which need not make the clock count as wrong.
+            let by_ms = if for_ms % 2 == 0 { by_ms } else { by_ms / 400 };
             self.add(When::At(at_ms), for_ms, FaultKind::ClockJump { node, by_ms });
             at_ms += for_ms + self.chance.between(100, 1500);
         }

@@ -87,15 +87,11 @@ impl ScanClient {
 
     fn ask(&mut self, world: &mut World<'_>, context: Context<'_>) {
         let node = self.chance.pick(context.open);
-        // A node that can't reach a majority lists its local data. A node that has a shard state has all keys that were
-        // written before that shard state.
-        let is_current = world.node(node).is_some_and(|node| node.shard_state().is_some());
         let command = match &self.task {
             Task::Read => names().fold("MGET".to_owned(), |words, key| words + " " + &key),
             Task::Write => {
                 names().fold("MSET".to_owned(), |words, key| format!("{words} {key} {key}"))
             }
-            _ if self.connection.is_none() && !is_current => return,
             Task::Count => "DBSIZE".to_owned(),
             Task::List => "KEYS *".to_owned(),
             Task::Scan(cursor, _) => {

@@ -49,7 +49,8 @@ pub(crate) struct NetworkFlags {
 
     /// Require the password in this file from clients
     ///
-    /// It is read again when it changes, and ignored once a command or the ACL file has changed the default user.
+    /// It is read again when it changes, and ignored once a command or the ACL file has set a password for the default
+    /// user.
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
 
@@ -146,7 +147,10 @@ impl NetworkFlags {
             warn!("--trust-network: anyone who can reach this node can read and change all data");
         }
         let (trusts_network, refusals) = (self.trust_network, self.redis.refusals);
-        let access = Access { members_prove, trusts_network, refusals, ..Access::default() };
+        let refuses_nodes = refusals.persistence || (members_prove && tls.is_none());
+        let may_be_member = port != 0 && !refuses_nodes;
+        let access =
+            Access { members_prove, trusts_network, refusals, may_be_member, ..Access::default() };
         let resets_default_user = node.reset_default_user;
         Ok((
             config,

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{password::PasswordHash, user::User, users::DEFAULT_USER};
+use super::{
+    file_password::follows_password_file, password::PasswordHash, user::User, users::DEFAULT_USER,
+};
 use base::{
     probe::{Mutant, planted},
     record::{
@@ -78,6 +80,10 @@ impl Credentials {
         let Ok(user) = User::with_rules(name, rules) else { return Review::Revoked };
         let is_accepted = match &self.method {
             LoginMethod::Certificate => user.is_on(),
+            // The client's node has compared the password with its own file.
+            LoginMethod::Open | LoginMethod::Password(_) if follows_password_file(rules) => {
+                user.is_on()
+            }
             LoginMethod::Open => user.is_open(),
             LoginMethod::Password(hash) => user.accepts_hash(hash),
         };

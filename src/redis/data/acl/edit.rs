@@ -2,7 +2,13 @@
 
 use std::fmt;
 
-use super::{file::AclFile, file_history::FileHistory, user::User, users::DEFAULT_USER};
+use super::{
+    file::AclFile,
+    file_history::FileHistory,
+    file_password::{following_password_file, follows_after, follows_password_file},
+    user::User,
+    users::DEFAULT_USER,
+};
 use crate::command::op::Answer;
 use base::shards::{CATALOG_SIZE_MAX, Catalog, USERS_SIZE_MAX, is_user};
 
@@ -95,7 +101,9 @@ impl<'a> EditTarget<'a> {
         if !user.is_administrator(self.by_certificate) && self.are_last_administrators(&[name]) {
             return Err(LOCKS_OUT.into());
         }
-        let rules = user.rules();
+        let followed = self.users.value(name).is_none_or(follows_password_file);
+        let follows = follows_after(name, followed, rules.iter().map(|rule| &**rule));
+        let rules = if follows { following_password_file(&user.rules()) } else { user.rules() };
         let size_before = self.users.value(name).map_or(0, |rules| name.len() + rules.len());
         self.check_growth((name.len() + rules.len()).saturating_sub(size_before))?;
         Ok(rules)
@@ -134,8 +142,12 @@ impl<'a> EditTarget<'a> {
     fn user(&self, name: &[u8]) -> User {
         let rules =
             self.users.value(name).or_else(|| (name == DEFAULT_USER).then_some(self.initial));
-        let user = rules.and_then(|rules| User::with_rules(name, rules).ok());
-        user.unwrap_or_else(|| User::new(name))
+        let read = |rules| User::with_rules(name, rules).ok();
+        let Some((user, rules)) = rules.and_then(read).zip(rules) else { return User::new(name) };
+        match (name == DEFAULT_USER).then_some(self.initial).and_then(read) {
+            Some(initial) => user.with_file_password(rules, &initial),
+            None => user,
+        }
     }
 
     /// Whether only users among the sorted `names` can change users. If nobody can, a client that is still connected

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 use sha2::{Digest as _, Sha256};
 
 use super::{
+    file_password::{following_password_file, follows_after},
     rules::{InvalidRules, REDACTED, is_split, rule_for_log},
     user::User,
     users::DEFAULT_USER,
@@ -72,7 +73,9 @@ impl AclFile {
         let (mut users, mut digest, mut size) = (RulesByName::new(), 0, 0);
         for (number, words) in lines {
             let user = parse_user(&words).map_err(|why| format!("line {number}: {why}"))?;
-            let rules = user.rules();
+            let follows =
+                follows_after(user.name(), false, words.iter().skip(1).map(Vec::as_slice));
+            let rules = if follows { following_password_file(&user.rules()) } else { user.rules() };
             size += user.name().len() + rules.len();
             if size > SIZE_MAX {
                 return Err(format!("line {number}: all users may take {} MiB", SIZE_MAX >> 20));

@@ -96,6 +96,12 @@ impl User {
         self.nopass
     }
 
+    /// Returns this user with the passwords of `other`.
+    #[must_use]
+    pub fn with_password_of(self, other: &Self) -> Self {
+        Self { nopass: other.nopass, passwords: other.passwords.clone(), ..self }
+    }
+
     /// Whether the user is enabled and needs no password.
     #[must_use]
     pub const fn is_open(&self) -> bool {

@@ -193,14 +193,14 @@ const ROWS: &[Spec] = &specs! {
     "replicas" 2 Data [1 0 1 Look] "readonly" "keyspace"
         "REPLICAS key" "Show which node holds which version of a key";
     "keys" 2 Data [] "readonly" "keyspace dangerous"
-        "KEYS pattern" "List all matching keys in this node's copy"
+        "KEYS pattern" "List all matching keys"
         => Function(run::keys::keys);
     "scan" -2 Data [] "readonly" "keyspace"
         "SCAN cursor [MATCH p] [COUNT n] [TYPE t]"
-        "Return the next cursor and some keys from this node's copy"
+        "Return the next cursor and some keys"
         => Function(run::keys::scan);
     "randomkey" 1 Data [] "readonly" "keyspace"
-        "RANDOMKEY" "Return a random key from this node's copy"
+        "RANDOMKEY" "Return a random key"
         => Function(run::keys::randomkey);
     "dbsize" 1 Data [] "readonly fast" "keyspace"
         "DBSIZE" "Count the keys in the selected database"

@@ -85,7 +85,7 @@ impl Replica {
         let grace = Millis(timing.silence.0.max(2 * timing.heartbeat.0));
         Self {
             store,
-            wall_clock: Clock::new(members.len(), timing.skew_max, grace, now),
+            wall_clock: Clock::new(members.len(), &timing, grace, now),
             old: OldTable::default(),
             watermarks,
             horizon: Horizon::default(),

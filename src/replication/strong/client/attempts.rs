@@ -71,8 +71,7 @@ impl Sessions {
     pub(crate) fn on_long_turn(&mut self, now: Instant) {
         self.for_each_queued(|session| {
             let class = session.batches.front().map(|batch| batch.class);
-            if session.has_waited
-                || matches!(class, Some(Class::Copy | Class::Keyless | Class::Own))
+            if matches!(class, Some(Class::Copy | Class::Keyless | Class::KeysOfCopy | Class::Own))
             {
                 session.progress_at = now;
             }
@@ -250,13 +249,6 @@ fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
             && session.block.as_ref().is_some_and(|it| it.saved.is_some()) =>
         {
             (batch.requests.len(), true)
-        }
-        _ if matches!(batch.class, Class::Keys | Class::Scan) && !session.has_waited => {
-            // Answer from this node's local data instead.
-            session.restart();
-            session.has_waited = true;
-            session.progress_at = Instant::FAR;
-            return;
         }
         _ => {
             let overdue = batch.places.iter().take_while(|place| is_overdue(place.since));

@@ -199,7 +199,8 @@ impl Sessions {
             // If an earlier forwarded write is in doubt, this batch could overtake it, because the router uses a
             // different link to the leader. So the leader must first refuse the batch on this link: after that, the
             // write can no longer run (L7).
-            let is_fenced = session.is_fenced && !leads && batch.class != Class::Copy;
+            let is_local = matches!(batch.class, Class::Copy | Class::KeysOfCopy);
+            let is_fenced = session.is_fenced && !leads && !is_local;
             if is_fenced && (is_unverified || has_share_here(batch, tables)) {
                 return false;
             }

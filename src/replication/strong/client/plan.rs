@@ -19,8 +19,6 @@ pub(crate) enum Plan {
     Keyless,
     /// A leader runs KEYS in slices, on its committed keys.
     ListCommitted,
-    /// A leader that has waited for a majority in vain reads its committed keys.
-    ReadCommitted,
     /// This node reads its own tables, without confirming the leader.
     ReadCopy,
     /// The batch stays queued.
@@ -38,24 +36,26 @@ impl Plan {
         is_new: bool,
     ) -> Self {
         let (leads, has_all_keys) = (log.raft.leads().is_some(), log.has_all_keys());
-        let has_majority = || log.raft.leader().is_some() || log.raft.reaches_quorum();
-        let is_listing = matches!(class, Class::Keys | Class::Scan);
-        let is_local =
-            class == Class::Copy || (is_listing && (!has_majority() || session.has_waited));
+        let is_local = matches!(class, Class::Copy | Class::KeysOfCopy);
         let is_long =
             || session.batches.front().is_some_and(|it| needs_listing(it, tables, &log.limits));
         match class {
-            Class::Copy | Class::Keyless if log.holds_local_reads().is_some() => Self::Wait,
+            Class::Copy | Class::Keyless | Class::KeysOfCopy
+                if log.holds_local_reads().is_some() =>
+            {
+                Self::Wait
+            }
             Class::Keyless => Self::Keyless,
             Class::Export => Self::Export,
-            Class::Keys if leads && has_all_keys && (is_local || log.is_serving()) && is_long() => {
+            Class::Keys | Class::KeysOfCopy
+                if leads && has_all_keys && (is_local || log.is_serving()) && is_long() =>
+            {
                 if is_local || session.is_confirmed {
                     Self::ListCommitted
                 } else {
                     Self::Confirm
                 }
             }
-            _ if is_listing && leads && has_all_keys && session.has_waited => Self::ReadCommitted,
             _ if is_local && (has_all_keys || (is_new && log.is_whole())) => Self::ReadCopy,
             _ if !log.is_serving() => Self::Wait,
             _ if !leads => Self::AtFollower,

@@ -1,10 +1,7 @@
 //! Runs the first batch of a session on this node's tables, without making changes.
 
 use super::session::{Attempt, Batch, Class, Confirmation, Outcome, Session};
-use crate::{
-    replication::raft_log::RaftLog,
-    turn::{Budget, Turn},
-};
+use crate::{replication::raft_log::RaftLog, turn::Turn};
 use base::{limits::Limits, meter::Meter, record::Version, time::Stopwatch};
 use data::{
     lua,
@@ -19,7 +16,7 @@ const KEY_COST: usize = 64;
 
 /// Whether the next request of a batch is a KEYS that must run in slices. In a small database it runs like any read.
 pub(crate) fn needs_listing(batch: &Batch, tables: &Tables, limits: &Limits) -> bool {
-    batch.class == Class::Keys
+    matches!(batch.class, Class::Keys | Class::KeysOfCopy)
         && tables.metadata.sharded().is_none()
         && tables.metadata.following().standing() != Standing::Copying
         && tables.keys.counts(batch.requests.context.db).keys as usize
@@ -115,23 +112,6 @@ pub(crate) fn repeat_reads<'a>(
             break;
         }
     }
-}
-
-/// Runs the batch on a leader's committed keys, so that it does not wait for writes that lack a majority.
-pub(crate) fn read_committed(
-    session: &mut Session,
-    turn: &mut Turn<'_>,
-    log: &mut RaftLog,
-    lua: &mut lua::Engine,
-    budget: &mut Budget,
-) {
-    log.propose(turn.tables);
-    let limits = log.limits;
-    log.with_committed(turn.tables, |tables| {
-        let turn = &mut Turn { tables, rng: turn.rng, ..*turn };
-        read(session, turn, (Mode::Copy, None), None, lua, &limits);
-        budget.add(&session.replies, 0);
-    });
 }
 
 /// Makes a batch wait until a leader's committed keys include every write that has been acknowledged by now: a majority

@@ -48,12 +48,13 @@ pub(crate) enum Class {
     Keyless,
     /// KEYS, which otherwise runs like `Scan`.
     Keys,
+    /// KEYS after READONLY, which otherwise runs like `Copy`.
+    KeysOfCopy,
     /// PUBSUB on the cluster port, which counts only the clients of this node.
     Own,
     /// At any member, after the leader is confirmed.
     Read,
-    /// Like `Read`, but never batched with writes, because a cursor is valid on only one node. Without a majority, like
-    /// `Copy`.
+    /// Like `Read`, but never batched with writes, because a cursor is valid on only one node.
     Scan,
     /// Like `Read`, but never batched with writes, because it may wait for this node's search index, or open a cursor.
     Search,
@@ -211,8 +212,6 @@ pub struct Session {
     index_endings: Option<u64>,
     /// The weakest replication guarantee among this client's writes at other shards.
     pub spread: Option<Replication>,
-    /// Whether the first batch has timed out waiting for a majority, and may be answered from this node's local data.
-    pub(crate) has_waited: bool,
     /// Whether the first batch, of [`Class::Export`] or [`Class::Keys`], has received the leader's confirmation.
     pub(crate) is_confirmed: bool,
     /// The snapshot that SNAPSHOT is iterating over.
@@ -266,6 +265,7 @@ impl Submission<'_> {
         }
         match self.called.scope() {
             _ if matches!(self.called.name, "records" | "snapshot") => Class::Export,
+            Scope::Visible if self.called.name == "keys" && self.readonly => Class::KeysOfCopy,
             Scope::Visible if self.called.name == "keys" => Class::Keys,
             Scope::Visible if self.readonly => Class::Copy,
             Scope::Visible => Class::Scan,
@@ -312,7 +312,7 @@ impl Batch {
 
     /// Whether the batch is KEYS, RECORDS or SNAPSHOT, which can read the tables without being checked again (U2).
     pub const fn reads_all_keys(&self) -> bool {
-        matches!(self.class, Class::Export | Class::Keys)
+        matches!(self.class, Class::Export | Class::Keys | Class::KeysOfCopy)
     }
 
     /// Whether the batch runs at the leader, because it may write.
@@ -574,7 +574,6 @@ impl Session {
     pub(crate) fn on_delivered(&mut self, end: usize) -> usize {
         self.restart();
         self.moment.0 += 1;
-        self.has_waited = false;
         self.is_confirmed = false;
         self.ending = None;
         self.block = None;

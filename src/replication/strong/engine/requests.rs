@@ -7,7 +7,7 @@ use crate::{
         export::export,
         plan::Plan,
         postponed::ReadLimit,
-        reads::{confirm_committed, count_subscribers, list_committed, read, read_committed},
+        reads::{confirm_committed, count_subscribers, list_committed, read},
         session::{Attempt, Class, Unblock},
         sessions::Sessions,
     },
@@ -156,7 +156,6 @@ impl Engine {
                 budget.add(&session.replies, 0);
             }
             Plan::ListCommitted => return list_committed(session, turn, log),
-            Plan::ReadCommitted => read_committed(session, turn, log, lua, budget),
             Plan::ReadCopy => {
                 read(session, turn, (Mode::Copy, log.raft.leads()), None, lua, &log.limits);
                 budget.add(&session.replies, 0);

@@ -5,6 +5,8 @@
 //! off, makes its clients wait until repair has made its digest equal to that of its peers. If it reaches no peer, it
 //! uses the users on its own disk. If it has none that it can trust, it refuses clients, unless the cluster may be new.
 //!
+//! A node that knows of no peer first waits for their dials, because it may be a member that has lost its disk.
+//!
 //! This file only decides. [`super::entrance`] acts on connections and links.
 
 use crate::peers::users::Trust;
@@ -13,6 +15,9 @@ use base::time::{Instant, Millis};
 /// A flag that a member adds to the [`Trust`] it sends if the cluster has shards. An empty node thus learns of the
 /// shards before it admits clients.
 pub(crate) const HAS_SHARDS: u8 = 0x80;
+
+/// How long a starting node without peers makes its clients wait. Members dial a lost one every 100 ms.
+const DIAL_WAIT: Millis = Millis(300);
 
 /// What this node knows of the users of one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,9 +59,19 @@ pub(crate) enum Stage {
     },
 }
 
+/// The wait for the dials of members that this node does not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum DialWait {
+    /// It begins with the next call of `look`, so that the time to load the data does not count.
+    Due,
+    Over,
+    Until(Instant),
+}
+
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Admission {
     stage: Stage,
+    dial_wait: DialWait,
     /// Whether this node has the cluster's users, as they were at some point in time.
     has_users: bool,
     /// Whether an attempt to reach a peer has ended with neither an answer nor a refusal, so that the peer may be
@@ -75,6 +90,7 @@ impl Admission {
         let stage = if has_peers { Stage::Waiting { until: None } } else { Stage::Current };
         Self {
             stage,
+            dial_wait: DialWait::Over,
             has_users: !has_peers,
             has_met_silence: false,
             awaits_first_shard: false,
@@ -103,6 +119,15 @@ impl Admission {
     /// Makes the clients of a starting node wait, even if it has no peers.
     pub(crate) const fn await_acl_file(&mut self) {
         (self.stage, self.awaits_acl_file) = (Stage::Waiting { until: None }, true);
+    }
+
+    /// Makes the clients of a starting node wait for [`DIAL_WAIT`], unless it has peers.
+    pub(crate) const fn await_dials(&mut self) {
+        (self.stage, self.dial_wait) = (Stage::Waiting { until: None }, DialWait::Due);
+    }
+
+    pub(crate) const fn awaits_dials(&self) -> bool {
+        !matches!(self.dial_wait, DialWait::Over)
     }
 
     pub(crate) const fn on_first_shard_tried(&mut self) {
@@ -158,7 +183,11 @@ impl Admission {
 
     pub(crate) const fn next_timer(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Waiting { until } => until,
+            Stage::Waiting { until } => match self.dial_wait {
+                DialWait::Due => Some(Instant::ZERO),
+                DialWait::Over => until,
+                DialWait::Until(end) => Some(end),
+            },
             Stage::Alone | Stage::Current | Stage::Refusing | Stage::Unformed { .. } => None,
         }
     }
@@ -199,7 +228,14 @@ impl Admission {
                 let is_late = until.is_some_and(|until| until <= now);
                 // A node that has lost data does not trust its disk if a peer reports different users.
                 self.has_users &= !(is_late && differs && data == Data::Lost);
-                if (!is_settled || self.awaits_first_shard || self.awaits_acl_file) && !is_late {
+                self.dial_wait = match self.dial_wait {
+                    _ if !peers.is_empty() => DialWait::Over,
+                    DialWait::Due => DialWait::Until(now + DIAL_WAIT),
+                    DialWait::Until(end) if now < end => DialWait::Until(end),
+                    DialWait::Over | DialWait::Until(_) => DialWait::Over,
+                };
+                let is_pending = !is_settled || self.awaits_first_shard || self.awaits_acl_file;
+                if (is_pending && !is_late) || self.awaits_dials() {
                     until.map_or(waiting, |_| self.stage)
                 } else if self.has_users || has_source {
                     serving
@@ -233,6 +269,22 @@ mod tests {
             admission.look(now, data, &peers);
             admission.stage()
         })
+    }
+
+    #[test]
+    fn only_a_node_without_peers_waits_for_dials() {
+        let at = |ms| Instant::ZERO + Millis(ms);
+        let mut starting = Admission::new(false, TIMEOUT);
+        starting.await_dials();
+        let mut alone = starting.clone();
+        let states = [5000, 5299, 5300].map(|ms| {
+            alone.look(at(ms), Data::Whole, &[]);
+            (alone.holds(), alone.next_timer())
+        });
+        assert_eq!(states, [(true, Some(at(5300))), (true, Some(at(5300))), (false, None)]);
+
+        starting.look(at(5000), Data::Whole, &[Same(Trust::Current)]);
+        assert!(starting.serves());
     }
 
     #[test]

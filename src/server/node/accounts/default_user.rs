@@ -1,7 +1,7 @@
 //! `--password-file` and `--reset-default-user`: how the operator of a machine controls the default user without
 //! logging in.
 //!
-//! The password file applies only while the cluster has no rules for that user. So deleting them is the way to
+//! The password file applies until the cluster stores a password for that user. So deleting its rules is the way to
 //! recover from a lost password or from wrong rules.
 
 use super::{admission::Admission, logged::LoggedCopy};
@@ -89,8 +89,8 @@ impl Pending {
         // A disabled user was not meant to have a password.
         if user.is_on() && (user.takes_any_password() || !user.accepts_hash(&password)) {
             tracing::warn!(
-                "the password of --password-file has no effect, because a command or the ACL file has changed the user \
-                 default; set it with CONFIG SET requirepass, or start one node once with --reset-default-user"
+                "the password of --password-file has no effect, because a command or the ACL file has set a password \
+                 for the user default; set it with CONFIG SET requirepass, or start one node once with --reset-default-user"
             );
         }
     }

@@ -35,7 +35,7 @@ use base::{
 use data::{
     acl::{
         AclFile, Credentials, DEFAULT_USER, Login, LoginMethod, PasswordHash, Passwords, User,
-        Users,
+        Users, following_password_file, follows_password_file,
     },
     command::{op::Answer, parameters::Settings},
     messages::Events,
@@ -245,11 +245,20 @@ impl Accounts {
         !self.users.default_user().takes_any_password()
     }
 
-    /// Whether a command has changed the default user, so that `--password-file` has no effect.
+    /// Whether a command or the ACL file has changed the default user.
     pub(crate) fn is_default_user_stored(&self, store: &Store) -> bool {
+        self.default_rules(store).is_some()
+    }
+
+    /// Whether `--password-file` decides the password of the default user.
+    pub(crate) fn follows_password_file(&self, store: &Store) -> bool {
+        self.default_rules(store).is_none_or(follows_password_file)
+    }
+
+    fn default_rules<'a>(&'a self, store: &'a Store) -> Option<&'a [u8]> {
         match &self.catalog {
-            Some(catalog) => catalog.value(DEFAULT_USER).is_some(),
-            None => self.own_rules(DEFAULT_USER, store).is_some(),
+            Some(catalog) => catalog.value(DEFAULT_USER),
+            None => Some(self.own_rules(DEFAULT_USER, store)?.0),
         }
     }
 
@@ -302,11 +311,17 @@ impl Accounts {
         self.starting_users.iter().flat_map(AclFile::users).map(|(name, _)| name.into())
     }
 
-    /// Returns the text for ACL SAVE. A line for the default user would override the password file from then on.
+    /// Returns the text for ACL SAVE. A plain line for the default user would override the password file from then on.
     pub(crate) fn lines_to_save(&self, store: &Store) -> Vec<u8> {
-        let has_default = self.is_default_user_stored(store) || !self.has_password();
-        let lines =
-            self.users.lines().filter(|it| has_default || !it.starts_with(b"user default "));
+        const DEFAULT_LINE: &[u8] = b"user default ";
+        let stored = self.default_rules(store);
+        let lines = self.users.lines().filter_map(|line| match line.strip_prefix(DEFAULT_LINE) {
+            Some(_) if stored.is_none() && self.has_password() => None,
+            Some(rules) if stored.is_some_and(follows_password_file) => {
+                Some([DEFAULT_LINE, &following_password_file(rules)].concat())
+            }
+            Some(_) | None => Some(line),
+        });
         lines.flat_map(|line| line.into_iter().chain(*b"\n")).collect()
     }
 
@@ -315,8 +330,9 @@ impl Accounts {
         self.users.set_initial(Some(password));
         self.pending.password = Some(PasswordHash::of(password));
         self.is_dirty = true;
-        if self.catalog.is_none() && !self.is_default_user_stored(store) {
-            self.users.remove(DEFAULT_USER);
+        if self.catalog.is_none() && self.follows_password_file(store) {
+            let rules = self.default_rules(store).map(<[u8]>::to_vec);
+            self.set_rules(DEFAULT_USER, rules.as_deref());
             settings.has_password = true;
         }
     }
@@ -429,8 +445,8 @@ impl Accounts {
 
     /// Replaces all users of this node with those of `catalog`, and applies them to open connections.
     pub(crate) fn follow(&mut self, now: Now, catalog: &Arc<Catalog>, table: &mut Connections) {
-        let joins =
-            self.catalog.replace(Arc::clone(catalog)).is_none() && !planted(Mutant::KeepsOldLogins);
+        let before = self.catalog.replace(Arc::clone(catalog));
+        let joins = before.is_none() && !planted(Mutant::KeepsOldLogins);
         self.drop_replaced(catalog, table);
         self.stamp = catalog.users_stamp();
         let listed = catalog.entries.keys().map(|name| &**name).filter(|name| is_user(name));
@@ -440,7 +456,10 @@ impl Accounts {
             let initial = (*name == *DEFAULT_USER).then_some(&*catalog.initial);
             let has_changed = self.set_rules(&name, catalog.value(&name).or(initial));
             // The time at which a password file changed is not recorded.
-            let changed_ms = catalog.entries.get(&name).map(|entry| hlc_ms(entry.version.hlc()));
+            let is_edited =
+                before.as_ref().is_none_or(|it| it.version(&name) != catalog.version(&name));
+            let entry = catalog.entries.get(&name).filter(|_| is_edited);
+            let changed_ms = entry.map(|entry| hlc_ms(entry.version.hlc()));
             if let Some(ms) = if joins { Some(0) } else { changed_ms.filter(|_| has_changed) } {
                 times.insert(name, ms);
             }
@@ -553,11 +572,19 @@ impl Accounts {
     fn set_rules(&mut self, name: &[u8], rules: Option<&[u8]>) -> bool {
         let before = self.users.get(name).cloned();
         if let Some(rules) = rules {
-            self.users.put(User::with_rules(name, rules).unwrap_or_else(|wrong| {
+            let mut user = User::with_rules(name, rules).unwrap_or_else(|wrong| {
                 let shown = String::from_utf8_lossy(name);
                 tracing::error!(user = ?shown, "user turned off: this release does not know its rules: {wrong}");
                 User::new(name)
-            }));
+            });
+            if name == DEFAULT_USER {
+                // Outside the first shard, the password file is that of the first shard's leader.
+                let shared =
+                    self.catalog.as_ref().and_then(|it| User::with_rules(name, &it.initial).ok());
+                user =
+                    user.with_file_password(rules, shared.as_ref().unwrap_or(self.users.initial()));
+            }
+            self.users.put(user);
         } else {
             self.users.remove(name);
         }
@@ -575,7 +602,7 @@ impl Accounts {
 
 /// Returns the time at which a version was assigned, converted to this node's clock.
 fn time_of(version: Version, replica: &Replica) -> u64 {
-    let offset_ms = replica.wall_clock.offset_ms(version.node()).unwrap_or(0);
+    let offset_ms = replica.wall_clock.used_offset_ms(version.node());
     hlc_ms(version.hlc()).saturating_add_signed(offset_ms.saturating_neg())
 }
 

@@ -45,8 +45,13 @@ pub fn own_status(node: &Node, now: Now) -> OwnStatus {
     }
 }
 
-/// Returns the current problems of this node.
+/// Returns the current problems of this node. Their texts name no client, so anybody may see them.
 pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
+    problems_for(node, now, true)
+}
+
+/// Returns the current problems of this node, with the addresses of clients unless `hides_clients` is true.
+pub(crate) fn problems_for(node: &Node, now: Now, hides_clients: bool) -> Vec<Problem> {
     if planted(Mutant::HidesProblems) {
         return Vec::new();
     }
@@ -71,7 +76,7 @@ pub(crate) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     let all = [
         stuck.or_else(|| member_problem(node)),
         leader,
-        busy_problem(node, now),
+        busy_problem(node, now, hides_clients),
         clock,
         disaster,
         behind,
@@ -118,7 +123,7 @@ pub(crate) fn problems_to_log(
     let leader = leader_problem(node, now).filter(|_| node.strong.log().import().is_done());
     shortages(node, now)
         .chain(leader.map(|it| (Kind::NoLeader, it)))
-        .chain(busy_problem(node, now))
+        .chain(busy_problem(node, now, false))
         .chain(divergence(node))
         .chain(peer_divergence(node))
         .chain(shard_problems(node, now))
@@ -581,7 +586,7 @@ fn lacks_quorum_of_change(node: &Node) -> bool {
 
 /// Describes the problem if the leader has been in one turn for long. This node stays ready, so that an operator can
 /// reach it.
-fn busy_problem(node: &Node, now: Now) -> Option<(Kind, Advice)> {
+fn busy_problem(node: &Node, now: Now, hides_clients: bool) -> Option<(Kind, Advice)> {
     const SECONDS_MIN: u64 = 3;
     let leader = node.raft().leader()?;
     let turn = node.peers.get(leader)?.busy(now.mono)?;
@@ -592,7 +597,7 @@ fn busy_problem(node: &Node, now: Now) -> Option<(Kind, Advice)> {
     if let Some(command) = turn.frame.task.and_then(|task| task.command) {
         text += &format!(" with {}", command.to_uppercase().replace('|', " "));
     }
-    if let Some(client) = client_of_busy(node, &turn.frame) {
+    if let Some(client) = client_of_busy(node, &turn.frame).filter(|_| !hides_clients) {
         text += &format!(" from {client}");
     }
     let (first, second) = match turn.frame.task {
@@ -630,7 +635,8 @@ pub(crate) fn describe_refused_snapshot(overflow: Overflow) -> Advice {
 
 /// Describes the problem if this node is still catching up. A missing majority is reported as a different problem.
 fn catch_up_problem(node: &Node) -> Option<Advice> {
-    if !node.clients.accounts.admission.serves() {
+    let admission = &node.clients.accounts.admission;
+    if !admission.serves() && !admission.awaits_dials() {
         let text =
             "this node fetches the users from the other members, and serves no client before";
         return Some(Advice::new(text).advise(Remedy::Wait));
@@ -642,7 +648,7 @@ fn catch_up_problem(node: &Node) -> Option<Advice> {
         .then(|| {
             let weaker = for_weaker_keys(node, ", as may reads of the eventual database");
             Advice::new(format!(
-                "this node fetches what was written while it was away; KEYS, SCAN and DBSIZE \
+                "this node fetches what was written while it was away; reads after READONLY \
                  may miss keys here{weaker}"
             ))
             .advise(Remedy::Wait)

@@ -188,8 +188,13 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     };
     line(text, format_args!("paused_actions:{actions}"));
     line(text, format_args!("paused_timeout_milliseconds:{}", end.since(now.mono).0));
-    let is_stored = node.clients.accounts.is_default_user_stored(node.store());
-    line(text, format_args!("default_user_stored:{}", u8::from(is_stored)));
+    let (accounts, store) = (&node.clients.accounts, node.store());
+    let stored = match accounts.is_default_user_stored(store) {
+        false => "0",
+        true if accounts.follows_password_file(store) => "rules",
+        true => "1",
+    };
+    line(text, format_args!("default_user_stored:{stored}"));
 }
 
 fn memory(node: &Node, _: Asker<'_>, text: &mut String) {

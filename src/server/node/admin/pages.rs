@@ -7,7 +7,7 @@ use replies::{CanStop, Majority, MemberHealth, PeerLag, Status, page};
 use super::{
     can_stop::objection_to_stop,
     cluster_problems::with_own,
-    diagnosis::{problems, unready},
+    diagnosis::{problems, problems_for, unready},
     keyspace::numbered,
     leader::{leader, slots_led, slots_vacant},
     metrics::metrics,
@@ -66,7 +66,7 @@ pub(crate) fn status_json(node: &Node, now: Now) -> String {
 }
 
 fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String {
-    let problems = problems(node, now);
+    let problems = problems_for(node, now, hides_clients);
     let (databases, load, settings) =
         (node.databases(), &node.monitoring.stats.load, &node.setup.settings);
     let (free, total) = node.capacity.disk.space.bytes.unzip();

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::{
     cluster_problems::with_own,
-    diagnosis::{for_weaker_keys, problems},
+    diagnosis::{for_weaker_keys, problems_for},
     leader::leader,
     shards::shard_report,
 };
@@ -105,7 +105,7 @@ fn copies(node: &Node, now: Now) -> Vec<String> {
 }
 
 /// Returns the text of STATUS. `change` describes the progress of a membership change, if one is under way.
-pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
+pub(crate) fn status(node: &Node, now: Now, change: Option<String>, hides_clients: bool) -> String {
     let (members, me) = (&node.members, node.members.me());
     let (reached, count, needed) = node.peers.tally(node.cluster.votes());
     let own = Part::own(&node.cluster);
@@ -118,7 +118,7 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     };
     line(format_args!("node       {me} {}, {}", members.name(me), own.name()));
     line(format_args!("majority   {reach}: {reached} of {count} nodes vote, {needed} needed"));
-    let problems = problems(node, now);
+    let problems = problems_for(node, now, hides_clients);
     problem_lines(node, now, &problems).iter().for_each(|text| line(format_args!("{text}")));
     if let Some(change) = change {
         line(format_args!("change     {change}"));

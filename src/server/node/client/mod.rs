@@ -110,13 +110,13 @@ pub(crate) struct Clients {
 
 impl Clients {
     pub(crate) fn new(members: &Members, limits: &Limits, timing: &Timing, access: Access) -> Self {
+        let mut admission = Admission::new(members.len() > 1, timing.request);
+        if access.may_be_member {
+            admission.await_dials();
+        }
         Self {
             table: Connections::new(*limits),
-            accounts: Accounts::new(
-                Admission::new(members.len() > 1, timing.request),
-                limits,
-                access,
-            ),
+            accounts: Accounts::new(admission, limits, access),
             unix_socket: None,
 
             executor: RecordExecutor::default(),

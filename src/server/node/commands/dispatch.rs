@@ -5,7 +5,7 @@ use std::iter::Peekable;
 use super::{
     access,
     call::{Call, Request},
-    closed_numbers, cluster, leaderless, pages, pause, pubsub, strong,
+    closed_numbers, cluster, last_line, leaderless, pages, pause, pubsub, strong,
     table::{self, Function, Row},
     transaction,
 };
@@ -45,6 +45,13 @@ impl Server for Call<'_> {
                 true
             }
         }
+    }
+
+    #[cold]
+    fn execute_last_line(&mut self, args: Args<'_>, style: Style) -> bool {
+        let called = self.node.strong.lua.disabled.find(args);
+        called.is_ok_and(|called| last_line::refuse_change(self, Request { called, args, style }))
+            || self.execute(args, style)
     }
 
     #[inline]

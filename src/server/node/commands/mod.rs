@@ -19,6 +19,7 @@ mod audit;
 mod call;
 mod closed_numbers;
 mod dispatch;
+mod last_line;
 mod leaderless;
 mod loading;
 mod pages;

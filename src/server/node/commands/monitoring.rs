@@ -43,7 +43,8 @@ pub(super) fn info<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
 
 pub(super) fn status<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let change = call.node.progress(call.now).map(|progress| progress.text);
-    reply.lines(&status::status(call.node, call.now, change));
+    let hides_clients = !call.connection().may_run("client|list");
+    reply.lines(&status::status(call.node, call.now, change, hides_clients));
     Ok(())
 }
 

@@ -21,7 +21,7 @@ pub(super) fn serve(call: &mut Call<'_>, Request { mut get, refusal, login }: Re
         if let Some(refusal) = refusal {
             get.refuse(reply, refusal);
         } else if is_open || may_see(call, get, login, reply) {
-            get.hides_clients = !is_open && denial_of(call.connection(), "client|list").is_some();
+            get.hides_clients = is_open || denial_of(call.connection(), "client|list").is_some();
             crate::admin::pages::page(call.node, call.now, get, is_http_port)(reply);
         }
         Ok(())

@@ -108,7 +108,12 @@ pub(super) fn refuse_abandoned(call: &mut Call<'_>, request: Request<'_>) -> boo
 }
 
 /// Whether a request writes, or is the EXEC of a transaction that does.
-fn starts_writes(node: &Node, connection: &Connection, called: &Spec, args: Args<'_>) -> bool {
+pub(super) fn starts_writes(
+    node: &Node,
+    connection: &Connection,
+    called: &Spec,
+    args: Args<'_>,
+) -> bool {
     if called.name != "exec" {
         return writes(node, called, args);
     }

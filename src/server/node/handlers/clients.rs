@@ -310,8 +310,8 @@ impl Node {
         password.into_iter().for_each(|password| self.set_password(password));
     }
 
-    /// Sets the password that the default user has until the cluster stores rules for that user. If those rules lack
-    /// the password, a warning is logged.
+    /// Sets the password that the default user has until a command or the ACL file sets one. If that is another
+    /// password, a warning is logged.
     pub fn set_password(&mut self, password: &[u8]) {
         let settings = &mut self.setup.settings;
         self.clients.accounts.set_password(password, &self.replica.store, settings);
@@ -323,10 +323,10 @@ impl Node {
         self.clients.accounts.reset_default_user();
     }
 
-    /// Whether a command has changed the default user, so that the password file is ignored.
-    pub fn has_stored_default_user(&self) -> bool {
-        self.clients.accounts.catalog().is_some()
-            || self.clients.accounts.is_default_user_stored(&self.replica.store)
+    /// Whether the default user has the password of this node's password file.
+    pub fn follows_password_file(&self) -> bool {
+        self.clients.accounts.catalog().is_none()
+            && self.clients.accounts.follows_password_file(&self.replica.store)
     }
 
     /// The rules of all users, as ACL LIST shows them.

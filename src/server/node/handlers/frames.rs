@@ -127,9 +127,7 @@ impl Node {
                 member_memory::on_usage(self, now, to, frame)
             }
             (Side::Dialed { to, live: false }, Frame::Refuse { incarnation, reason }) => {
-                let reason = String::from_utf8_lossy(reason);
-                let reason = reason.escape_debug();
-                tracing::warn!(peer = %self.members.name(to), "a peer refused this node: {reason}");
+                self.peers.refusal_log.warn_of_peer(now.mono, self.members.name(to), reason);
                 self.close(now, link);
                 self.maybe_outlive(now, incarnation);
             }

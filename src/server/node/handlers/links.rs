@@ -41,7 +41,7 @@ impl Node {
         let mismatch = self
             .with_cluster(now, |cluster, _, _| cluster.handle_caller(&caller, slots, now.wall_ms));
         if let Some(reason) = mismatch {
-            self.refuse_caller(link, 0, &reason);
+            self.refuse_caller(now, link, 0, &reason);
             return Ok(());
         }
         if let Some(configuration) = &greeting.configuration {
@@ -67,7 +67,7 @@ impl Node {
             self.handle_address(now, from, address);
         }
         if let Some((incarnation, reason)) = self.objection(now, link, &caller) {
-            self.refuse_caller(link, incarnation, &reason);
+            self.refuse_caller(now, link, incarnation, &reason);
             return Ok(());
         }
         self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
@@ -82,8 +82,10 @@ impl Node {
     }
 
     /// Sends a refusal. `incarnation` is a number that the caller's incarnation must exceed, or 0.
-    fn refuse_caller(&mut self, link: LinkId, incarnation: u64, reason: &str) {
-        tracing::warn!("refused a node: {reason}");
+    fn refuse_caller(&mut self, now: Now, link: LinkId, incarnation: u64, reason: &str) {
+        if self.peers.refusal_log.admits(now.mono, reason.as_bytes()) {
+            tracing::warn!("refused a node: {reason}");
+        }
         self.links.send_last(link, &Frame::Refuse { incarnation, reason: reason.as_bytes() });
     }
 

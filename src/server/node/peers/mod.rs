@@ -32,6 +32,7 @@ pub(crate) mod long_turn;
 
 pub(crate) mod reach;
 
+mod refusal_log;
 pub(crate) mod relays;
 
 mod service;
@@ -233,6 +234,7 @@ pub(crate) struct Peers {
     pub(crate) has_shards: bool,
     pub(crate) relays: Relays,
     pub(crate) logs: PeerLogs,
+    pub(crate) refusal_log: refusal_log::RefusalLog,
 }
 
 impl Peers {
@@ -259,6 +261,7 @@ impl Peers {
             has_shards: false,
             relays: Relays::default(),
             logs: PeerLogs::default(),
+            refusal_log: refusal_log::RefusalLog::default(),
         }
     }
 

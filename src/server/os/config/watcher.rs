@@ -111,7 +111,7 @@ impl Watcher {
                 Update::AclFile(file) => node.handle_acl_file(file),
                 Update::Password { password, is_new } => {
                     node.set_password(password.as_bytes());
-                    if is_new && !node.has_stored_default_user() {
+                    if is_new && node.follows_password_file() {
                         info!("password changed");
                     }
                 }

@@ -19,8 +19,9 @@ use base::{
 };
 
 /// How long the result of a lookup is cached. Without this a slow lookup would be out of date before a dial can use it,
-/// and rapid dials would query the name server each time.
-const LOOKUP_TTL: Millis = Millis(1000);
+/// and rapid dials would query the name server each time. It is short, because the name of a container may exist only
+/// while that runs, and a member that has lost its disk must be reached soon after its start.
+const LOOKUP_TTL: Millis = Millis(50);
 /// A link that lasts this long really leads to the member. Any other link would have been closed for its silence by
 /// then.
 const STABLE_LINK_AGE: Millis = Millis(2 * Timing::SILENCE_MAX.0);
@@ -51,6 +52,8 @@ enum Lookup {
     Done(Instant),
     Never,
     InProgress,
+    /// A lookup is in progress, and no dial waits for it.
+    InBackground,
 }
 
 impl Routes {
@@ -92,6 +95,23 @@ impl Routes {
         self.routes.get_mut(&member)?.next()
     }
 
+    /// Returns the address for the spare dial with this `number`, and renews an outdated lookup for the next one.
+    pub(super) fn spare(
+        &mut self,
+        now: Instant,
+        member: NodeId,
+        number: usize,
+    ) -> Option<SocketAddr> {
+        let route = self.routes.get_mut(&member)?;
+        if let MemberAddress::Name(host, port) = &route.address
+            && matches!(route.lookup, Lookup::Done(at) if now.since(at) >= LOOKUP_TTL)
+        {
+            route.lookup = Lookup::InBackground;
+            self.resolver.look_up(member, host, *port);
+        }
+        route.known.get(number.checked_rem(route.known.len())?).copied()
+    }
+
     /// Whether the current dial is waiting for a lookup.
     pub(super) fn is_looking_up(&self, member: NodeId) -> bool {
         self.routes.get(&member).is_some_and(|route| route.lookup == Lookup::InProgress)
@@ -104,13 +124,18 @@ impl Routes {
 
     /// Returns a member whose lookup has finished, so that its dial can continue.
     pub(super) fn poll(&mut self, now: Instant) -> Option<NodeId> {
-        let (member, found) = self.resolver.poll()?;
-        // The member may have moved meanwhile.
-        self.routes
-            .get_mut(&member)
-            .filter(|route| route.lookup == Lookup::InProgress)?
-            .on_lookup_done(now, found);
-        Some(member)
+        while let Some((member, found)) = self.resolver.poll() {
+            // The member may have moved meanwhile.
+            let Some(route) = self.routes.get_mut(&member) else { continue };
+            let is_awaited = route.lookup == Lookup::InProgress;
+            if is_awaited || route.lookup == Lookup::InBackground {
+                route.on_lookup_done(now, found);
+            }
+            if is_awaited {
+                return Some(member);
+            }
+        }
+        None
     }
 }
 
@@ -133,7 +158,7 @@ impl Route {
             return false;
         }
         let is_fresh = matches!(self.lookup, Lookup::Done(at) if now.since(at) < LOOKUP_TTL);
-        let is_new = !is_fresh && self.lookup != Lookup::InProgress;
+        let is_new = !is_fresh && !matches!(self.lookup, Lookup::InProgress | Lookup::InBackground);
         if !is_fresh {
             self.left = 0;
             self.lookup = Lookup::InProgress;

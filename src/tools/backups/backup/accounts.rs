@@ -14,7 +14,7 @@ use base::{
     shards::{Catalog, ShardId, USERS_KEY},
 };
 use client::{Connection, Value};
-use data::acl::DEFAULT_USER;
+use data::acl::{DEFAULT_USER, following_password_file};
 use log::Entry;
 use node::backup::{EVENTS_KEY, RESET_KEY, Replay, is_user};
 
@@ -35,14 +35,18 @@ struct Stored {
 }
 
 impl Accounts {
-    /// Asks a node. The default user is left out while it comes from `--password-file`: once it has a record, nodes
-    /// ignore that file. A release that does not report this has its default user saved.
+    /// Asks a node. The default user is left out while it has no stored rules, and is marked while its password comes
+    /// from `--password-file`. A release that does not report this has its default user saved.
     pub(super) fn fetch(connection: &mut Connection) -> io::Result<Self> {
         let (mut accounts, info) = (Self::default(), connection.call(&["INFO", "clients"])?);
-        let has_default = info.info_field("default_user_stored") != Some("0");
+        let stored = info.info_field("default_user_stored");
         for (name, rules) in listed_users(&connection.call_checked(&["ACL", "LIST"])?) {
-            if name != DEFAULT_USER || has_default {
-                accounts.merge(name, Version::NONE, Some(rules));
+            match stored.filter(|_| name == DEFAULT_USER) {
+                Some("0") => {}
+                Some("rules") => {
+                    accounts.merge(name, Version::NONE, Some(&following_password_file(rules)))
+                }
+                Some(_) | None => accounts.merge(name, Version::NONE, Some(rules)),
             }
         }
         let setting = connection.call_checked(&["CONFIG", "GET", EVENTS])?;

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use client::{Value, loader::Loader};
-use data::acl::User;
+use data::acl::{User, following_password_file, follows_password_file};
 use serde_json::{Value as Json, json};
 use tool::{
     Failure,
@@ -76,7 +76,9 @@ impl UserPlan {
             let user = replaced(name, rules).map_err(|why| {
                 Failure::Refused(format!("the {subject} can't be restored: {why}"))
             })?;
-            let (head, rules) = ([b"ACL".as_slice(), b"SETUSER", name, b"reset"], user.rules());
+            let (head, follows) =
+                ([b"ACL".as_slice(), b"SETUSER", name, b"reset"], follows_password_file(rules));
+            let rules = if follows { following_password_file(&user.rules()) } else { user.rules() };
             let words = head.into_iter().chain(rules.split(|byte| *byte == b' '));
             let state = (old.is_some(), old.and_then(Option::as_ref) == Some(&user));
             steps.push(step(subject, state, words.map(<[u8]>::to_vec).collect()));

@@ -7,10 +7,9 @@ use crate::{
 };
 use base::{record::NodeId, time::Instant};
 
-fn plan(member: &Member, request: &str, has_waited: bool) -> Plan {
+fn plan(member: &Member, request: &str) -> Plan {
     let mut sessions = sessions_with(request);
     let session = sessions.open(CLIENT);
-    session.has_waited = has_waited;
     let class = session.begin_attempt(Instant::ZERO).unwrap();
     Plan::of(class, session, member.log(), &member.tables, false)
 }
@@ -19,25 +18,18 @@ fn plan(member: &Member, request: &str, has_waited: bool) -> Plan {
 fn requests_run_by_the_role_of_their_node() {
     let ((leader, follower), starting) = (Member::pair(), Member::new(NodeId(0)));
     for request in ["GET a", "SET a 1", "SCAN 0", "KEYS *"] {
-        let plans = [&leader, &follower, &starting].map(|member| plan(member, request, false));
+        let plans = [&leader, &follower, &starting].map(|member| plan(member, request));
         assert_eq!(plans, [Plan::AtLeader, Plan::AtFollower, Plan::Wait], "{request}");
     }
-    assert_eq!(plan(&starting, "EVAL return 0", false), Plan::Keyless);
-}
-
-#[test]
-fn a_scan_that_has_waited_for_a_majority_reads_only_committed_keys() {
-    let (leader, follower) = Member::pair();
-    assert_eq!(plan(&leader, "SCAN 0", true), Plan::ReadCommitted);
-    assert_eq!(plan(&follower, "SCAN 0", true), Plan::ReadCopy);
+    assert_eq!(plan(&starting, "EVAL return 0"), Plan::Keyless);
 }
 
 #[test]
 fn a_leader_without_memory_holds_writes_but_not_reads() {
     let (mut leader, _) = Member::pair();
     leader.replicator.log.allowance.holds_writes = true;
-    assert_eq!(plan(&leader, "SET a 1", false), Plan::Wait);
-    assert_eq!(plan(&leader, "GET a", false), Plan::AtLeader);
+    assert_eq!(plan(&leader, "SET a 1"), Plan::Wait);
+    assert_eq!(plan(&leader, "GET a"), Plan::AtLeader);
 }
 
 #[test]

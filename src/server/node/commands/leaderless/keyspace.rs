@@ -59,6 +59,17 @@ pub(in crate::commands) fn is_about_replica(called: &Spec) -> bool {
     function(called).is_some() || called.name == "flushall"
 }
 
+/// Returns why a command that lists or measures the keys of the level `quorum` is refused. Like GET, it needs a
+/// majority unless the client has sent READONLY.
+pub(super) fn lack_of_majority(call: &mut Call<'_>, called: &Spec) -> Option<Refusal> {
+    let connection = call.connection();
+    let reads = !called.may_write && called.name != "records";
+    if !reads || connection.db() != Db::QUORUM || connection.is_readonly() {
+        return None;
+    }
+    call.node.cluster.unavailability().map(Refusal::new)
+}
+
 /// Fails if the client has selected database 1 or 2, and another shard serves the key.
 pub(in crate::commands) fn check_served_here<'a>(call: &mut Call<'_>, key: &[u8]) -> Outcome<'a> {
     let is_served = call.connection().db() == Db::STRONG || call.node.serves_key(call.link, key);

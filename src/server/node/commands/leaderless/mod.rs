@@ -44,7 +44,13 @@ pub(super) fn execute(call: &mut Call<'_>, request: Request<'_>) -> bool {
         call.answer(request, |call, reply| {
             let done = match (access::refusal(call), on_replica) {
                 (Some(refusal), _) => return fail(refusal, reply),
-                (None, Some(function)) => function(call, args, reply)?,
+                (None, Some(function)) => match keyspace::lack_of_majority(call, called) {
+                    Some(refusal) => {
+                        refusal.reply(true).write(reply);
+                        Done::Now(None)
+                    }
+                    None => function(call, args, reply)?,
+                },
                 (None, None) => operations::start(call, Work::Command(called, args), reply),
             };
             call.settle(done);

@@ -29,7 +29,8 @@ const PARSED_AT_ONCE_MAX: usize = 8 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, Hash)]
 pub enum Input<'a> {
     Bytes(&'a [u8]),
-    /// The client has sent its last byte. That completes an unfinished line, and drops an unfinished RESP frame.
+    /// The client has sent its last byte. That drops an unfinished RESP frame, and passes an unfinished line to
+    /// [`Server::execute_last_line`].
     Eof,
     /// The connection may go on after a pause, if [`Connection::can_resume`].
     Resume,
@@ -44,6 +45,11 @@ pub trait Server {
     /// Executes a request, whose reply is to be in `style`. Returns false if the request must wait, in which case the
     /// server has paused the connection, and gets the request again when that resumes.
     fn execute(&mut self, args: Args<'_>, style: Style) -> bool;
+
+    /// Like [`Server::execute`], for a line that the end of the input has ended. The line may have been cut off.
+    fn execute_last_line(&mut self, args: Args<'_>, style: Style) -> bool {
+        self.execute(args, style)
+    }
 
     /// Lets the server execute any number of the next requests of a RESP pipeline together, which is faster. Each
     /// comes with its size in bytes. Returns the total size of those that the server has taken.
@@ -256,6 +262,9 @@ fn parse_one(
         Step::Complete { args, consumed, style } => {
             connection.set_last_size(consumed);
             let style = connection.spoken(style);
+            if eof && !bytes.split_at(consumed).0.ends_with(b"\n") {
+                return server.execute_last_line(args, style).then_some(consumed);
+            }
             server.execute(args, style).then_some(consumed)
         }
         Step::Incomplete { need } => {

@@ -18,6 +18,7 @@ use tracing::debug;
 
 mod encrypted;
 mod keepalive;
+mod spare_dials;
 #[cfg(test)]
 mod tests;
 
@@ -53,6 +54,8 @@ pub(crate) struct Sockets {
     slab: Slab<Socket>,
     /// The dial in progress for each member.
     dialing: BTreeMap<NodeId, LinkId>,
+    /// The further attempts beside each dial whose TCP connection has had no answer yet.
+    spare_dials: BTreeMap<NodeId, spare_dials::SpareDial>,
     /// Open links with unread bytes, in the order in which they are served.
     ready: Vec<LinkId>,
     /// Links with a failed write that the node does not know of yet.
@@ -126,6 +129,7 @@ impl Sockets {
             routes: Routes::new(members, waker),
             slab: Slab::new(),
             dialing: BTreeMap::new(),
+            spare_dials: BTreeMap::new(),
             ready: Vec::new(),
             dead: Vec::new(),
             failed_dials: Vec::new(),
@@ -199,11 +203,14 @@ impl Sockets {
     }
 
     fn on_dial_event(&mut self, link: LinkId, peer: NodeId, event: &Event) -> LinkEvent {
-        let socket = &mut self.slab[key(link)];
+        let socket = &self.slab[key(link)];
         if matches!(socket.layer, Layer::Tls(_)) {
             return self.on_handshake_event(link, peer, event);
         }
         let Some(outcome) = socket.connected() else { return LinkEvent::None };
+        if !spare_dials::on_answered(self, link, peer, outcome.is_ok()) {
+            return LinkEvent::None;
+        }
         if let Err(error) = outcome {
             debug!("can't reach {peer}: {error}");
             self.retire(link);
@@ -340,6 +347,9 @@ impl Sockets {
         while let Some(peer) = self.routes.poll(now) {
             self.dial_on(peer);
         }
+        if !self.spare_dials.is_empty() {
+            spare_dials::run(self);
+        }
         self.fail_expired_handshakes();
         self.maybe_warn_of_expiry();
         if self.lingering.is_empty() {
@@ -372,14 +382,15 @@ impl Sockets {
     /// When [`Sockets::begin_turn`] has something to do without an event.
     pub(crate) fn due_at(&self) -> Option<Instant> {
         let handshakes = self.encryption.as_ref().and_then(|all| all.handshakes.due_at());
+        let opening = self.spare_dials.values().filter_map(|it| it.next_at).chain(handshakes).min();
         if self.lingering.is_empty() {
-            return handshakes;
+            return opening;
         }
         let unread = |link: LinkId| self.slab[key(link)].unread;
         if self.lingering.links().any(unread) {
             Some(Instant::ZERO)
         } else {
-            self.lingering.due_at().into_iter().chain(handshakes).min()
+            self.lingering.due_at().into_iter().chain(opening).min()
         }
     }
 
@@ -430,6 +441,7 @@ impl Sockets {
             match self.connect(peer, address) {
                 Ok(link) => {
                     self.dialing.insert(peer, link);
+                    spare_dials::begin(self, peer);
                     return true;
                 }
                 Err(error) => debug!("can't reach {peer} at {address}: {error}"),
@@ -490,6 +502,7 @@ impl Transport for Sockets {
         if let Some(earlier) = self.dialing.remove(&peer) {
             self.retire(earlier);
         }
+        spare_dials::end(self, peer);
         self.failed_dials.retain(|failed| *failed != peer);
         self.routes.begin(self.now, peer);
         self.dial_on(peer);

@@ -235,3 +235,24 @@ fn a_link_that_has_ended_in_this_turn_is_not_read() {
     assert_eq!(fixture.sockets.read(link), Read::Nothing);
     assert_eq!(fixture.sockets.pop_dead(), Some(link));
 }
+
+/// Linux drops the dials to a listener whose queue is full, as a network drops those to a machine that is down.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_dial_without_an_answer_is_repeated_beside_it() {
+    let (mut fixture, listener) = Fixture::new();
+    let wait = Duration::from_millis(200);
+    let connect = || StdStream::connect_timeout(&fixture.peer, wait).ok();
+    let queued = std::iter::from_fn(connect).count();
+    fixture.sockets.dial(PEER);
+    let first = fixture.sockets.dialing[&PEER];
+    (0..queued).for_each(|_| drop(listener.accept().expect("it was queued")));
+
+    let due = fixture.sockets.due_at().expect("a spare dial is due");
+    assert_eq!(due, Instant::ZERO + Millis(100));
+    fixture.sockets.begin_turn(due);
+    let LinkEvent::Opened(link, PEER) = fixture.wait() else { panic!("the dial succeeds") };
+    assert_ne!(link, first);
+    fixture.sockets.reap();
+    assert_eq!((fixture.sockets.len(), fixture.sockets.due_at()), (1, None));
+}

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{LeaderClient, Remote, Value, text_field};
-use data::acl::{DEFAULT_USER, User};
+use data::acl::{DEFAULT_USER, User, following_password_file};
 use tool::{Failure, output::display_key};
 
 use super::request::send;
@@ -15,8 +15,8 @@ const QUESTIONS: [&[&str]; 3] =
 /// The users and settings of one side.
 pub(crate) struct Accounts {
     users: BTreeMap<Vec<u8>, User>,
-    /// Whether a command has changed the default user. Otherwise it comes from the nodes' `password-file`.
-    is_default_stored: bool,
+    /// Whether the default user's password comes from the nodes' `password-file`.
+    follows_password_file: bool,
     events: String,
     /// Whether the [numbers 1 and 2](client::numbers) are open. They can't be closed again.
     has_open_numbers: bool,
@@ -49,7 +49,10 @@ impl Accounts {
         }
         Ok(Self {
             users,
-            is_default_stored: info.info_field("default_user_stored") != Some("0"),
+            follows_password_file: matches!(
+                info.info_field("default_user_stored"),
+                Some("0" | "rules")
+            ),
             events: text_field(events, EVENTS),
             has_open_numbers: info.info_field("strong_databases") == Some("all"),
         })
@@ -71,7 +74,15 @@ impl Accounts {
     /// A password file is a setting of its nodes, so two clusters that both use theirs keep them.
     fn users_to_replace<'a>(&'a self, standby: &'a Self) -> BTreeSet<&'a [u8]> {
         let mut names = self.differing_users(standby);
-        if !self.is_default_stored && !standby.is_default_stored {
+        if self.follows_password_file != standby.follows_password_file {
+            names.insert(DEFAULT_USER);
+        } else if let Some(own) =
+            self.users.get(DEFAULT_USER).filter(|_| self.follows_password_file)
+            && standby
+                .users
+                .get(DEFAULT_USER)
+                .is_some_and(|it| it.clone().with_password_of(own) == *own)
+        {
             names.remove(DEFAULT_USER);
         }
         names
@@ -115,7 +126,9 @@ impl Accounts {
         // Administrators come first, because a cluster refuses to lose its last one.
         changes.sort_by_key(|(_, user)| !user.is_some_and(|user| user.is_administrator(true)));
         for (name, user) in changes {
+            let follows = name == DEFAULT_USER && self.follows_password_file;
             let rules = user.map(User::rules);
+            let rules = rules.map(|it| if follows { following_password_file(&it) } else { it });
             let verb = if rules.is_some() { b"SETUSER" } else { b"DELUSER" };
             let mut request = vec![b"ACL".as_slice(), verb, name];
             request.extend(rules.iter().flat_map(|rules| users::words(rules)));
