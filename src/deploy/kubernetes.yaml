@@ -22,9 +22,8 @@ metadata:
     app.kubernetes.io/name: quorate
 data:
   quorate.toml: |
-    max-memory-databases = "1,2"
 ---
-# For clients: the nodes that are ready.
+# For clients: the nodes that are ready, on the port where each says that it is the master.
 apiVersion: v1
 kind: Service
 metadata:
@@ -39,7 +38,7 @@ spec:
     - { name: redis, port: 9000, targetPort: redis }
     - { name: sentinel, port: 26379, targetPort: sentinel }
 ---
-# Gives each node a name.
+# Gives each node a name. On its own port, only the leader says that it is the master.
 apiVersion: v1
 kind: Service
 metadata:
@@ -54,7 +53,8 @@ spec:
   selector:
     app.kubernetes.io/name: "quorate"
   ports:
-    - { name: redis, port: 9000, targetPort: redis }
+    - { name: redis, port: 9000 }
+    - { name: shared, port: 6380 }
     - { name: sentinel, port: 26379, targetPort: sentinel }
     - { name: http, port: 9121, targetPort: http }
 ---
@@ -80,7 +80,7 @@ spec:
       labels:
         app.kubernetes.io/name: quorate
       annotations:
-        checksum/config: f6f6a684f95ce1342ca7a897e28c089cba6be5d3156c0889bae3cab4c9af040f
+        checksum/config: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
     spec:
       automountServiceAccountToken: false
       # The variables of services would begin with QUORATE_, as settings do.
@@ -129,7 +129,8 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
-          args: [$(QUORATE_PORT)]
+          # An image before 0.5.0 refuses this flag. It would ignore the variable, and the service could not reach it.
+          args: [$(QUORATE_PORT), --shared-port=$(QUORATE_SHARED_PORT)]
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -162,8 +163,8 @@ spec:
               value: "mymaster"
             - name: QUORATE_SENTINEL_PORT
               value: "26379"
-            - name: QUORATE_STRONG_DATABASES
-              value: "auto"
+            - name: QUORATE_SHARED_PORT
+              value: "6380"
             - name: QUORATE_TLS_NAMES
               value: "quorate,quorate.$(NAMESPACE),quorate.$(NAMESPACE).svc,quorate.$(NAMESPACE).svc.cluster.local"
           resources:
@@ -172,7 +173,9 @@ spec:
             requests:
               cpu: 250m
           ports:
-            - { name: redis, containerPort: 9000 }
+            # The service finds this name in each pod, so it also reaches the pods of a chart that had only one port.
+            - { name: redis, containerPort: 6380 }
+            - { name: node, containerPort: 9000 }
             - { name: sentinel, containerPort: 26379 }
             - { name: http, containerPort: 9121 }
           # It answers while the node reads its data, so no startup probe is needed.

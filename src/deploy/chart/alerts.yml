@@ -80,21 +80,14 @@ groups:
           summary: "Slots of {{ $labels.job }} should move, and don't"
           runbook: docs/operate/shards.md#failures
 
-      # `for` outlasts a change of the setting, node by node.
-      - alert: QuorateDatabasesDiffer
-        expr: quorate_problem{problem="databases_differ"} == 1
-        for: 10m
+      # `for` outlasts a rolling upgrade, after which a cluster without old keys opens the numbers by itself.
+      - alert: QuorateOldDatabaseNumbers
+        expr: max by (job) (quorate_problem{problem="old_database_numbers"}) == 1
+        for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} and a peer disagree about strong-databases"
-          runbook: docs/develop/weaker-databases.md#strong-databases
-
-      - alert: QuorateDatabaseRefusals
-        expr: quorate_problem{problem="database_refusals"} == 1
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} refuses commands in database 1 or 2, which are not strong"
-          runbook: docs/develop/weaker-databases.md#strong-databases
+          summary: "{{ $labels.job }} refuses the databases 1 and 2, which were consistency levels before its upgrade"
+          runbook: docs/develop/weaker-databases.md#old-database-numbers
 
       - alert: QuorateKeysDiffer
         expr: quorate_problem{problem="keys_differ"} == 1
@@ -115,8 +108,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Database 1 of {{ $labels.job }} waits for a member that is down"
-          runbook: docs/develop/weaker-databases.md#database-1-waits-for-a-member
+          summary: "The quorum level of {{ $labels.job }} waits for a member that is down"
+          runbook: docs/develop/weaker-databases.md#the-quorum-level-waits-for-a-member
 
       - alert: QuorateDataDamaged
         expr: quorate_problem{problem="data_damaged"} == 1
@@ -252,14 +245,6 @@ groups:
         annotations:
           summary: "The eviction policy of {{ $labels.instance }} can evict nothing"
           runbook: docs/operate/sizing.md#run-a-cache
-
-      - alert: QuorateSettingsDiffer
-        expr: max by (job) (quorate_problem{problem="settings_differ"}) == 1
-        for: 10m
-        labels: { severity: warning }
-        annotations:
-          summary: "The members of {{ $labels.job }} differ in settings that clients can notice"
-          runbook: docs/operate/configuration.md#behave-like-redis
 
       - alert: QuorateIndexFailed
         expr: quorate_problem{problem="index_failed"} == 1

@@ -90,7 +90,8 @@ master:
     storageClass: ""
     accessModes: [ReadWriteOnce]
     annotations: {}
-  containerPorts: { redis: 6379 }
+  # `redis` is the port of each pod's own name. The service leads to `shared`, where every pod says that it is the master.
+  containerPorts: { redis: 6379, shared: 6380 }
   service:
     type: ClusterIP
     ports: { redis: 6379 }
@@ -178,10 +179,8 @@ metrics:
     additionalLabels: {}
 
 archive:
-  # s3://BUCKET/PREFIX. Each cluster needs a prefix of its own.
+  # s3://BUCKET/PREFIX. Each cluster needs a prefix of its own, and restores it when all volumes are empty.
   url: ""
-  # Restore the archive when all volumes are empty.
-  restore: true
   # The rest is the login to S3, also for `backup` and `restore`.
   region: ""
   # The URL of a server other than Amazon's.

@@ -38,11 +38,11 @@ def syncs(fast: int) -> Series:
 
 
 PROBLEMS = ["disk_low", "disk_full", "memory_low", "memory_full", "clock_wrong", "displaced", "no_leader",
-            "databases_differ", "keys_differ", "shard_down", "shard_behind", "move_stuck", "disk_stalled",
-            "database_refusals", "archive_behind", "archive_foreign", "leader_busy", "standby_behind", "standby_login",
+            "old_database_numbers", "keys_differ", "shard_down", "shard_behind", "move_stuck", "disk_stalled",
+            "archive_behind", "archive_foreign", "leader_busy", "standby_behind", "standby_login",
             "file_refused", "acl_file_differs", "index_failed", "fenced", "former_source_unfenced",
             "member_diverged", "data_damaged", "catch_up_blocked", "zone_has_majority", "lease_lapses",
-            "evicts_nothing", "settings_differ", "spill_differs", "spill_full", "spill_slow"]
+            "evicts_nothing", "spill_differs", "spill_full", "spill_slow"]
 HEALTHY = (
     one("up", 1, on="abc") | one("info", 1, on="abc", version="1") | one("peer_up", 1) | one("peer_lag_seconds", 1)
     | one("ready", 1, on="abc") | one("peer_clock_offset_seconds", 0) | syncs(999) | one("elections_total", 50)
@@ -152,7 +152,7 @@ def main(program: str, place: Path) -> None:
     check_rules(place, queries)
     with cluster(program, "--max-memory=1gb", *certificate_flags(place)) as nodes:
         for node in nodes:
-            node.ask("SELECT 2", "SET name john")
+            node.ask("SELECT eventual", "SET name john")
             wait("clocks are compared", lambda: "clock_offset_seconds{" in get(node.http, "/metrics"))
             check_metrics(node, queries)
         if "--scrape" in sys.argv:

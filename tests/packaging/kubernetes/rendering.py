@@ -56,8 +56,10 @@ WRONG = """
     tls.authClients=true
     config.maxmemory=1gb
     config.max-process-memory=3gb
-    config.max-memory-policy=lru
-    config.sentinel-replicas=true
+    config.eviction-policy=lru
+    image.tag=0.4.0
+    master.containerPorts.shared=6379
+    master.containerPorts.shared=9121
     pdb.maxUnavailable=2
     networkPolicy.allowExternal=false
     metrics.serviceMonitor.enabled=true
@@ -104,10 +106,43 @@ def check_wrong_values() -> None:
         assert done.returncode and all(part in done.stderr for part in named), f"{values}: {done.stderr}"
 
 
+def check_deleted_values() -> None:
+    """Each is refused with its upgrade step, whatever its value."""
+    names = "like-redis strong-databases sentinel-replicas max-memory-databases extended-redis-compatibility".split()
+    cases = {"archive.restore=true": 2, "archive.restore=false": 2}
+    for name, step in (dict.fromkeys([*names, "restore-if-empty"], 2) | {"max-memory-policy": 3}).items():
+        cases[f"config.{name}=false"] = step
+        cases[f"master.extraEnvVars[0].name=QUORATE_{name.upper().replace('-', '_')}"] = step
+    for values, step in cases.items():
+        done = template(values)
+        assert done.returncode and f"step {step} of the upgrade to 0.5.0" in done.stderr, f"{values}: {done.stderr}"
+
+
+def check_ports() -> None:
+    """The service leads to the shared port, and the pods' names to their own."""
+    for values, own, shared in [
+        ("", 6379, 6380),
+        ("master.containerPorts.shared=null", 6379, 6380),
+        ("master.containerPorts.redis=7000,master.containerPorts.shared=7001", 7000, 7001),
+    ]:
+        objects = [one for one in yaml.safe_load_all(template(f"networkPolicy.enabled=true,{values}").stdout) if one]
+        clients, nodes = (one["spec"]["ports"] for one in objects if one["kind"] == "Service")
+        last = {one["kind"]: one for one in objects}
+        (container,) = last["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+        variables = {one["name"]: one.get("value") for one in container["env"]}
+        assert (variables["QUORATE_PORT"], variables["QUORATE_SHARED_PORT"]) == (str(own), str(shared)), values
+        # The pods of the last release have only this name.
+        assert clients == [{"name": "redis", "port": 6379, "targetPort": "redis"}] and ports["redis"] == shared
+        assert nodes[:2] == [{"name": "redis", "port": own}, {"name": "shared", "port": shared}], values
+        assert last["NetworkPolicy"]["spec"]["ingress"][0]["ports"] == [{"port": own}, {"port": shared}], values
+
+
 def memory_variables(values: str) -> dict[str, Any]:
-    assert "max-process-memory =" not in template(values).stdout, "older nodes refuse unknown keys in their file"
+    keys = re.findall("(?:max-process-memory|eviction-policy|shared-port) =", template(values).stdout)
+    assert not keys, "older nodes refuse unknown keys in their file"
     (container,) = render(values)["StatefulSet"]["spec"]["template"]["spec"]["containers"]
-    found = (one for one in container["env"] if re.search("MEMORY|SPILL|BUFFER|BULK|REPLY", one["name"]))
+    found = (one for one in container["env"] if re.search("MEMORY|SPILL|BUFFER|BULK|REPLY|EVICT", one["name"]))
     return {one["name"].removeprefix("QUORATE_"): one.get("value") or one["valueFrom"] for one in found}
 
 
@@ -119,6 +154,7 @@ def check_settings() -> None:
         "config.max-memory=1073741824": {"MAX_MEMORY": "1073741824"},
         "config.max-memory=0": {"MAX_MEMORY": "0"},
         "config.max-memory-clients=1gb": {"MAX_MEMORY_CLIENTS": "1gb"},
+        "config.eviction-policy=allkeys-lru": {"EVICTION_POLICY": "allkeys-lru"},
         "config.max-spill=100mb": {"MAX_SPILL": "100mb"},
         "config.proto-max-bulk-len=8mb": {"PROTO_MAX_BULK_LEN": "8mb"},
         "config.max-process-memory=1gb": {"MAX_PROCESS_MEMORY": "1gb"},
@@ -153,11 +189,9 @@ def check_sizes() -> None:
         "master.persistence.size=1Gi,config.max-memory=146mb": "^$",
         "config.max-spill=8gb": "^Error.*needs 51Gi for the 9936 MiB.*Lower config.max-spill",
         "config.max-spill=8gb,master.persistence.size=51Gi": "^$",
-        "image.tag=0.2.0": "^WARNING: before version 0.3.0",
-        "image.tag=0.2.0,config.max-memory=512mb": "^$",
     }.items():
         assert re.search(expected, said := install(values), re.DOTALL), f"{values}: {said}"
-    for values, is_refused in {"": False, large: False, f"{large},config.max-memory-policy=allkeys-lru": True}.items():
+    for values, is_refused in {"": False, large: False, f"{large},config.eviction-policy=allkeys-lru": True}.items():
         assert bool(template(values, is_upgrade=True).returncode) == is_refused, f"an upgrade with {values}"
 
 
@@ -315,6 +349,8 @@ def check_files() -> None:
 
 check_files()
 check_wrong_values()
+check_deleted_values()
+check_ports()
 check_monitoring()
 check_pod_alerts()
 check_pod()

@@ -58,6 +58,11 @@ metadata:
 {{ include "quorate.fullname" . }}-nodes.{{ include "quorate.namespace" . }}.svc
 {{- end }}
 
+{{/* `helm upgrade --reuse-values` leaves out the defaults of values that the installed chart lacks. */}}
+{{- define "quorate.sharedPort" -}}
+{{ .Values.master.containerPorts.shared | default 6380 }}
+{{- end }}
+
 {{- define "quorate.members" -}}
 {{- range $number := include "quorate.size" . | int | until }}
 {{- if $number }},{{ end }}

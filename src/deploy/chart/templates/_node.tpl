@@ -62,7 +62,8 @@ containers:
     {{- else }}
     {{- include "quorate.container" . | nindent 4 }}
     {{- end }}
-    args: [$(QUORATE_PORT){{ with .Values.recovery }}, --{{ . }}{{ end }}]
+    # An image before 0.5.0 refuses this flag. It would ignore the variable, and the service could not reach it.
+    args: [$(QUORATE_PORT), --shared-port=$(QUORATE_SHARED_PORT){{ with .Values.recovery }}, --{{ . }}{{ end }}]
     {{- include "quorate.s3Secret" . | nindent 4 }}
     env:
       - name: POD
@@ -90,7 +91,9 @@ containers:
       {{- include "quorate.s3Variables" . | nindent 6 }}
     resources: {{- toYaml $master.resources | nindent 6 }}
     ports:
-      - { name: redis, containerPort: {{ $master.containerPorts.redis }} }
+      # The service finds this name in each pod, so it also reaches the pods of a chart that had only one port.
+      - { name: redis, containerPort: {{ include "quorate.sharedPort" . }} }
+      - { name: node, containerPort: {{ $master.containerPorts.redis }} }
       {{- if .Values.sentinel.enabled }}
       - { name: sentinel, containerPort: 26379 }
       {{- end }}

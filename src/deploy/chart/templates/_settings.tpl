@@ -1,6 +1,7 @@
 {{/*
 The settings of the nodes. Those that depend on a pod's mounts or memory are variables, so that a pod which restarts
-during an update keeps the ones that fit it. The rest of `config` is in the configuration file.
+during an update keeps the ones that fit it. So are those that the last release lacks: its pods read the same file when
+they restart, and refuse an unknown key. The rest of `config` is in the configuration file.
 */}}
 
 {{/* Converts a quantity of Kubernetes, or a size of Redis, to bytes. */}}
@@ -14,10 +15,10 @@ during an update keeps the ones that fit it. The rest of `config` is in the conf
 {{- end }}
 {{- end }}
 
-{{/* The settings in `config` that must fit the pod's memory. Nodes derive those that are not given. */}}
+{{/* The settings in `config` that are variables. Nodes derive the limits of memory that are not given. */}}
 {{- define "quorate.memorySettings" -}}
 {{- $buffers := list "max-memory-clients" "proto-max-bulk-len" "client-query-buffer-limit" "max-reply-size" }}
-{{- range $name := concat (list "max-process-memory" "max-memory" "max-spill") $buffers }}
+{{- range $name := concat (list "max-process-memory" "max-memory" "max-spill" "eviction-policy") $buffers }}
 {{- if hasKey $.Values.config $name }}
 {{ $name }}: {{ get $.Values.config $name | toJson }}
 {{- end }}
@@ -25,12 +26,10 @@ during an update keeps the ones that fit it. The rest of `config` is in the conf
 {{- end }}
 
 {{- define "quorate.configFile" -}}
-{{- /* As in Redis, an eviction policy applies to all databases. */}}
-{{- $config := mergeOverwrite (dict "max-memory-databases" "0,1,2") (omit .Values.config "strong-databases") }}
 {{- $variables := include "quorate.memorySettings" . | fromYaml }}
-{{- range $name, $value := $config }}
-{{- /* YAML reads yes and no as booleans, but these settings need the words. */}}
-{{- if and (kindIs "bool" $value) (has $name (list "extended-redis-compatibility" "latency-tracking")) }}
+{{- range $name, $value := .Values.config }}
+{{- /* YAML reads yes and no as booleans, but this setting needs the words. */}}
+{{- if and (kindIs "bool" $value) (eq $name "latency-tracking") }}
 {{- $value = ternary "yes" "no" $value }}
 {{- end }}
 {{- if not (hasKey $variables $name) }}
@@ -63,11 +62,11 @@ key: /secrets/tls.key
 config: /config/quorate.toml
 data: /data
 port: {{ .Values.master.containerPorts.redis }}
+shared-port: {{ include "quorate.sharedPort" . }}
 listen: {{ .Values.ipv6 | ternary "0.0.0.0,[::]" "0.0.0.0" | quote }}
 {{- /* For HTTP, [::] includes IPv4. */}}
 http: {{ .Values.ipv6 | ternary "[::]:9121" "0.0.0.0:9121" | quote }}
 advertise: $(POD).{{ include "quorate.domain" . }}
-strong-databases: {{ get .Values.config "strong-databases" | default "auto" }}
 {{- include "quorate.memorySettings" . }}
 {{- if not (or .Values.auth.enabled .Values.tls.authClients) }}
 trust-network: true
@@ -92,7 +91,6 @@ sentinel-name: {{ quote .Values.sentinel.masterSet }}
 {{- end }}
 {{- if .Values.archive.url }}
 archive: {{ quote .Values.archive.url }}
-restore-if-empty: {{ .Values.archive.restore }}
 {{- end }}
 {{- with .Values.standby.of }}
 standby-of: {{ join "," . | quote }}

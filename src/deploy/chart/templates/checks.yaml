@@ -52,8 +52,10 @@
     (gt ((.master.resources.requests).memory | include "quorate.bytes" | int64) $memory)
   "config.max-process-memory exceeds master.resources.limits.memory"
     (and (.master.resources.limits).memory (gt $process $memory))
-  "config.sentinel-replicas needs sentinel.enabled"
-    (and (get .config "sentinel-replicas") (not .sentinel.enabled))
+  "master.containerPorts.shared must differ from master.containerPorts.redis"
+    (eq (include "quorate.sharedPort" $ | int) (int .master.containerPorts.redis))
+  "image.tag names a version before 0.5.0, which this chart can't run; upgrade the image with the chart"
+    (and (regexMatch `^v?0\.[0-4]\.[0-9]+$` (toString .image.tag)) (not .image.digest))
   "master.persistence.size must be at least 1Gi"
     (lt (include "quorate.bytes" .master.persistence.size | int64) 1000000000)
   "master.zoneSpread has no effect with master.topologySpreadConstraints"
@@ -100,7 +102,7 @@
 The data can fill a little less than half of a volume. The notes only warn if the volumes exist, or if the operator has
 chosen the limit, perhaps after enlarging them by hand. But a cache must not begin to refuse writes after an upgrade.
 */}}
-{{- $evicts := ne (dig "max-memory-policy" "noeviction" .config) "noeviction" }}
+{{- $evicts := ne (dig "eviction-policy" "noeviction" .config) "noeviction" }}
 {{- if and (or $.Release.IsInstall $evicts) (not (hasKey .config "max-memory")) }}
 {{- with include "quorate.smallVolume" (dict "root" $ "percent" 230 "extra" 128) }}
 {{- $wrong = append $wrong . }}
@@ -120,7 +122,16 @@ chosen the limit, perhaps after enlarging them by hand. But a cache must not beg
 {{- end }}
 {{- end }}
 
+{{- /* Nodes refuse these variables, so the first new pod would not start. The schema has the same names for `config`. */}}
+{{- $deleted := dict
+  "QUORATE_LIKE_REDIS" 2 "QUORATE_STRONG_DATABASES" 2 "QUORATE_SENTINEL_REPLICAS" 2 "QUORATE_MAX_MEMORY_DATABASES" 2
+  "QUORATE_EXTENDED_REDIS_COMPATIBILITY" 2 "QUORATE_RESTORE_IF_EMPTY" 2 "QUORATE_MAX_MEMORY_POLICY" 3
+}}
 {{- range .master.extraEnvVars }}
+{{- if hasKey $deleted .name }}
+{{- $step := printf "see step %d of the upgrade to 0.5.0 in CHANGELOG.md" (get $deleted .name) }}
+{{- $wrong = append $wrong (printf "master.extraEnvVars: %s no longer exists; %s" .name $step) }}
+{{- end }}
 {{- if hasPrefix "REDIS_" .name }}
 {{- $wrong = append $wrong (printf "master.extraEnvVars: %s would have no effect; use config" .name) }}
 {{- end }}

@@ -19,6 +19,7 @@ spec:
   ingress:
     - ports:
         - port: {{ .Values.master.containerPorts.redis }}
+        - port: {{ include "quorate.sharedPort" . }}
         {{- if .Values.sentinel.enabled }}
         - port: 26379
         {{- end }}

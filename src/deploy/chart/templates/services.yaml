@@ -1,5 +1,5 @@
 {{- $service := .Values.master.service -}}
-# For clients: the nodes that are ready.
+# For clients: the nodes that are ready, on the port where each says that it is the master.
 apiVersion: v1
 kind: Service
 {{ include "quorate.metadata" (dict "root" . "annotations" $service.annotations) }}
@@ -23,7 +23,7 @@ spec:
     - { name: sentinel, port: 26379, targetPort: sentinel }
     {{- end }}
 ---
-# Gives each node a name.
+# Gives each node a name. On its own port, only the leader says that it is the master.
 apiVersion: v1
 kind: Service
 {{ include "quorate.metadata" (dict "root" . "suffix" "-nodes" "labels" (dict "app.kubernetes.io/component" "nodes")) }}
@@ -36,7 +36,8 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "quorate.selector" . | nindent 4 }}
   ports:
-    - { name: redis, port: {{ .Values.master.containerPorts.redis }}, targetPort: redis }
+    - { name: redis, port: {{ .Values.master.containerPorts.redis }} }
+    - { name: shared, port: {{ include "quorate.sharedPort" . }} }
     {{- if .Values.sentinel.enabled }}
     - { name: sentinel, port: 26379, targetPort: sentinel }
     {{- end }}
