@@ -15,7 +15,8 @@ x-settings: &settings
   QUORATE_SECRET_FILE: /secrets/cluster.secret
   QUORATE_PASSWORD_FILE: /secrets/client.password
   QUORATE_TLS_NAMES: quorate
-  QUORATE_STRONG_DATABASES: auto
+  # For clients of quorate:6379. That name leads to any node, and on this port each node says that it is the master.
+  QUORATE_SHARED_PORT: "6379"
 
 x-node: &node
   <<: *confined

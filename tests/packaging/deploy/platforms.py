@@ -51,7 +51,7 @@ class Compose:
         self.nodes = [name for name, service in self.services.items() if "ports" in service]
         first = self.services[self.nodes[0]]
         self.grace_s = int(first["stop_grace_period"].removesuffix("s"))
-        self.service = (first["networks"]["default"]["aliases"][0], int(first["ports"][0].split(":")[-1]))
+        self.service = (first["networks"]["default"]["aliases"][0], int(first["environment"]["QUORATE_SHARED_PORT"]))
         published = [port.split(":") for node in self.nodes for port in self.services[node]["ports"]]
         assert all(host == "127.0.0.1" for host, *_ in published), "only this machine reaches the ports"
         assert len({port for _, port, _ in published}) == len(published)

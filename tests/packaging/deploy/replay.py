@@ -193,6 +193,19 @@ def check_protection(cluster: Cluster) -> None:
             assert link.recv(100).startswith(b"-NOAUTH")
 
 
+def check_roles(cluster: Cluster) -> None:
+    """The name of all nodes may lead to any, so each is the master on its port. On their own ports, only one is."""
+
+    def role(container: Container, port: int) -> str:
+        with socket.create_connection((container.address, port), PATIENCE_S) as link, link.makefile("rb") as replies:
+            link.sendall(request("AUTH", cluster.password()) + request("INFO", "replication"))
+            return str(re.findall(r"role:(\w+)", read_reply(replies) + read_reply(replies))[0])
+
+    nodes, own_port = cluster.running.values(), int(cluster.platform.image.environment["QUORATE_PORT"])
+    wait("all are masters", lambda: {role(node, cluster.platform.service[1]) for node in nodes} == {"master"})
+    wait("one is the master", lambda: sorted(role(node, own_port) for node in nodes) == ["master", "slave", "slave"])
+
+
 def follow_sentinels(cluster: Cluster) -> str:
     """Each sentinel sends clients to the leader, at an address that they can reach. Returns that node."""
     platform, login = cluster.platform, request("AUTH", cluster.password())
@@ -264,6 +277,7 @@ def replay(engine: Runc) -> None:
     cluster = Cluster(Compose(engine))
     first_start(cluster)
     check_protection(cluster)
+    check_roles(cluster)
     with writes(cluster) as writers:
         rolling_restart(cluster, writers)
         lost_volume(cluster)
@@ -272,4 +286,4 @@ def replay(engine: Runc) -> None:
     for node in cluster.platform.nodes:
         wait(f"{node} has no problem", lambda: cluster.running[node].execute("quorate", "status").returncode == 0)
     count = sum(len(writer.acknowledged) for writer in writers)
-    print(f"    start, protection, rolling restart, lost volume, all killed, sentinels; {count} writes kept")
+    print(f"    start, protection, roles, rolling restart, lost volume, all killed, sentinels; {count} writes kept")
