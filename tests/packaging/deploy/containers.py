@@ -45,6 +45,8 @@ class Spec:
     resolver_options: str = ""
     # In bytes. Only runc applies it.
     memory_max: int | None = None
+    # A build of quorate in place of the engine's. runc takes that of the image.
+    program: str = ""
 
 
 class NameServer:
@@ -88,7 +90,7 @@ class Engine:
         container = self.create(spec, f"c{number}", address or f"{NETWORK}.{number}")
         self.started.append(container)
         container.plug_in()
-        container.start(self.program)
+        container.start(spec.program or self.program)
         return container
 
     def create(self, spec: Spec, label: str, address: str) -> "Container":

@@ -19,6 +19,8 @@ from nodes import run, wait
 
 Object = dict[str, Any]
 PORT = 6443
+# Reserved for documentation.
+SERVICE_NETWORK = "203.0.113.0/24"
 CONTROLLERS = (
     "statefulset,job,cronjob,endpointslice,disruption,garbagecollector,serviceaccount,persistentvolume-binder,"
     "pvc-protection"
@@ -41,7 +43,7 @@ class ControlPlane:
         self.start(
             "kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address 127.0.0.1 --cert-dir certificates "
             f"--advertise-address {GATEWAY} --endpoint-reconciler-type none "
-            "--service-cluster-ip-range 203.0.113.0/24,2001:db8::/112 "
+            f"--service-cluster-ip-range {SERVICE_NETWORK},2001:db8::/112 "
             "--token-auth-file tokens --service-account-issuer test --service-account-key-file accounts.key "
             "--service-account-signing-key-file accounts.key --disable-admission-plugins TaintNodesByCondition"
         )

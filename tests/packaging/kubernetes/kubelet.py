@@ -1,6 +1,6 @@
 """Plays the kubelet, storage driver, name server and load balancers. A pod is a process in namespaces of its own.
 
-There is no kube-proxy: the name of a service leads to one of its ready pods. Limits of resources are not enforced.
+An image whose tag is an earlier version runs the program of the last release. Limits of resources are not enforced.
 A load balancer has the name SERVICE.NAMESPACE.example. Each of the REGIONS knows only its own names besides those.
 """
 
@@ -22,6 +22,7 @@ from containers import NETWORK, Container, Engine, Mount, NameServer, Spec
 from control_plane import ControlPlane, Object, key_of
 from nodes import run, wait
 from platforms import Image, only
+from proxy import Proxy
 
 TICK_S = 0.1
 RESTART_DELAY_S = 2
@@ -30,6 +31,7 @@ RESTART_DELAY_S = 2
 NAME_CACHE_S = 3
 VOLUME_SYNC_S = 3
 REGIONS = {"main", "far"}
+EARLIER_IMAGE = re.compile(r".*:0\.[0-4]\.\d+")
 ZONE = "topology.kubernetes.io/zone"
 
 
@@ -38,15 +40,17 @@ class NotYet(Exception):
 
 
 class Kubelet:
-    def __init__(self, api: ControlPlane, engine: Engine) -> None:
+    def __init__(self, api: ControlPlane, engine: Engine, last_release: str) -> None:
         self.api, self.engine, self.engine_lock = api, engine, threading.Lock()
+        self.last_release = last_release
         self.running: dict[tuple[str, str], Pod] = {}
         self.names: dict[tuple[str, str], tuple[float, str | None]] = {}
         self.free_addresses = (f"{NETWORK}.{number}" for number in range(2, 255))
         self.namespaces: dict[str, str] = {}
-        api.watch("services", self.balance, self.balance)
         self.secrets, self.config_maps = api.watch("secrets"), api.watch("configmaps")
         self.slices = api.watch("/apis/discovery.k8s.io/v1/endpointslices")
+        self.proxy = Proxy(self.slices)
+        api.watch("services", self.balance, self.balance)
         self.claims = api.watch("persistentvolumeclaims", self.provision)
         self.pods = api.watch("pods", lambda pod: Pod(self, pod).start())
         NameServer(self.find)
@@ -64,6 +68,7 @@ class Kubelet:
         self.api.call("POST", "persistentvolumes", {"metadata": {"name": uid}, "spec": spec})
 
     def balance(self, service: Object) -> None:
+        self.proxy.add(service)
         if service["spec"]["type"] == "LoadBalancer" and not service["status"]["loadBalancer"]:
             namespace, name = key_of(service)
             status = {"loadBalancer": {"ingress": [{"hostname": f"{name}.{namespace}.example"}]}}
@@ -75,6 +80,8 @@ class Kubelet:
         host, service, namespace, domain = parts.groups()
         if domain != "example" and namespace in REGIONS and self.namespaces.get(asker, namespace) != namespace:
             return None
+        if not host and (namespace, service) in self.proxy.addresses:
+            return self.proxy.addresses[namespace, service]
         addresses = [
             endpoint["addresses"][0]
             for (space, _), one in list(self.slices.items())
@@ -118,8 +125,8 @@ class Pod(threading.Thread):
         (declared,) = self.spec["containers"]
         self.declared = only(
             declared,
-            "command args env envFrom ports readinessProbe livenessProbe lifecycle securityContext volumeMounts",
-            ignored="name image imagePullPolicy resources terminationMessagePath terminationMessagePolicy",
+            "image command args env envFrom ports readinessProbe livenessProbe lifecycle securityContext volumeMounts",
+            ignored="name imagePullPolicy resources terminationMessagePath terminationMessagePolicy",
         )
         assert self.spec["enableServiceLinks"] is False
         self.ports = {port["name"]: port["containerPort"] for port in declared.get("ports", [])}
@@ -158,6 +165,7 @@ class Pod(threading.Thread):
             self.address = self.address or next(self.kubelet.free_addresses)
             self.kubelet.namespaces[self.address] = self.namespace
             self.container = self.kubelet.engine.start(spec, self.address)
+            self.kubelet.proxy.add_route(self.container.label)
         parent, as_user = self.container.process.pid, shlex.join(self.container.as_user([]))
         target = f"$(cat /proc/{parent}/task/{parent}/children)"
         self.enter.write_text(f'exec nsenter --target={target} --net --pid --mount --root --wd {as_user} "$@"')
@@ -279,6 +287,7 @@ class Pod(threading.Thread):
             is_confined=own["capabilities"] == {"drop": ["ALL"]} and not own["allowPrivilegeEscalation"],
             mounts=[*mounts, self.cgroup()],
             resolver_options=f"search {domains}\noptions ndots:5\n",
+            program=self.kubelet.last_release if EARLIER_IMAGE.fullmatch(declared["image"]) else "",
         )
 
     def cgroup(self) -> Mount:

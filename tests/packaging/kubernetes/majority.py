@@ -5,11 +5,12 @@ import json
 from clients import Ledger, measured
 from control_plane import Object
 from guide import Shell, commands
-from nodes import ROOT, run
+from nodes import ROOT
 from releases import Release, eventually, expect_failure
+from upgrades import chart_of
 
 # The chart of 0.2.0, which kept no pod from sharing a machine or from stopping.
-RELEASED_CHART = "3b3cc43b:src/deploy/chart"
+RELEASED_CHART = "3b3cc43b"
 CORDON = "node.kubernetes.io/unschedulable:NoSchedule"
 
 
@@ -75,11 +76,13 @@ def majority(release: Release) -> None:
 
 def released(release: Release) -> None:
     """The chart of 0.2.0 on two machines is upgraded with its own values, and its pods are moved apart"""
-    chart = release.kubelet.engine.place / "released.tgz"
-    run("git", "-c", f"safe.directory={ROOT}", "-C", ROOT, "archive", "--prefix=quorate/", "-o", chart, RELEASED_CHART)
+    chart = chart_of(RELEASED_CHART, release)
     release.helm("install", "quorate", chart, "--values=-", given=json.dumps({"master": on_machines("a1", "b1")}))
     with Ledger(release), measured("two rolling updates", release):
-        notes = release.helm("upgrade", "quorate", ROOT / "src/deploy/chart", "--reuse-values")
+        # That flag keeps the old chart's default for archive.restore.
+        upgrade = ["upgrade", "quorate", ROOT / "src/deploy/chart"]
+        expect_failure("use --reset-then-reuse-values", lambda: release.helm(*upgrade, "--reuse-values"))
+        notes = release.helm(*upgrade, "--reset-then-reuse-values")
         assert "several pods share these machines" in notes
         release.await_members(3)
         release.upgrade(master=on_machines("a1", "b1", "c1") | {"podAntiAffinityPreset": "hard"})

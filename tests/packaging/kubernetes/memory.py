@@ -65,7 +65,7 @@ def report_peak(release: Release, phase: str) -> int:
 def memory(release: Release) -> None:
     """Peak memory under heavy load; runs only if it is named, and needs a release build"""
     resources = {"limits": {"memory": f"{LIMIT_MIB}Mi"}}
-    release.install(master={"resources": resources}, config={"max-memory-policy": "allkeys-lru", "keep-history": "0"})
+    release.install(master={"resources": resources}, config={"eviction-policy": "allkeys-lru", "keep-history": "0"})
     peaks = []
     with load(release, 1000, clients=4):
         time.sleep(PHASE_S)

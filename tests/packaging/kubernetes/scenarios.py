@@ -225,7 +225,8 @@ def manifest(release: Release) -> None:
 
     secret = run(release.kubelet.engine.program, "secret")
     release.put_secret("quorate", {"cluster.secret": secret, "client.password": "sesame"})
-    apply(run("git", "-c", f"safe.directory={ROOT}", "-C", ROOT, "show", HANDWRITTEN_MANIFEST))
+    handwritten = run("git", "-c", f"safe.directory={ROOT}", "-C", ROOT, "show", HANDWRITTEN_MANIFEST)
+    apply(handwritten.replace("registry.example/quorate", "registry.example/quorate:0.4.0"))
     with Ledger(release, port=9000, password="sesame"), measured("rolling update", release, password="sesame"):
         apply((DEPLOY / "kubernetes.yaml").read_text())
     addresses = [[f"{pod.name}.quorate-nodes.{release.namespace}.svc", "9000"] for pod in release.pods()]
@@ -243,7 +244,7 @@ def recovery(release: Release) -> None:
     release.run("kubectl", "delete", "pod/quorate-0")
     release.await_members(1)
     release.upgrade(recovery="")
-    assert release.pods()[0].container.spec.command == ["quorate", "6379"]
+    assert release.pods()[0].container.spec.command == ["quorate", "6379", "--shared-port=6380"]
     assert accepts(release.pods()[0], release.secret())
 
 
@@ -255,7 +256,7 @@ def cache(release: Release) -> None:
     assert not release.get("persistentvolumeclaims")["items"]
     with PodConnection(release.pods()[0]) as connection:
         connection.call("SET", "name", "john")
-    config = {"max-memory-policy": "allkeys-lru", "max-memory": "0.5Gi", "keep-history": 0, "latency-tracking": False}
+    config = {"eviction-policy": "allkeys-lru", "max-memory": "0.5Gi", "keep-history": 0, "latency-tracking": False}
     release.upgrade(config=config | {"tracking-table-max-keys": 2_000_000})
     assert release.says("2000000", "cli", "CONFIG", "GET", "tracking-table-max-keys")
     assert release.says("john", "cli", "GET", "name")
