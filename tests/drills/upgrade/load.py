@@ -25,7 +25,8 @@ Evidence = tuple[tuple[object, ...], Reply]
 
 @dataclass(frozen=True)
 class Workload:
-    db: int
+    # A number, or the name of a level. The levels have no number that the last release and this one both know.
+    db: int | str
     # Writes to the given key, which is new.
     write: Callable[[Connection, str], Evidence]
 
@@ -48,7 +49,7 @@ def delete_string(connection: Connection, key: str) -> Evidence:
     return ("GET", key), None
 
 
-STRINGS = [Workload(db, write) for db in (0, 1, 2) for write in (set_string, delete_string)]
+STRINGS = [Workload(db, write) for db in (0, "quorum", "eventual") for write in (set_string, delete_string)]
 
 
 class Client(threading.Thread):
@@ -133,7 +134,7 @@ class Load:
 
         until(is_reached, "every client writes")
 
-    def acknowledged(self, db: int) -> list[Evidence]:
+    def acknowledged(self, db: int | str) -> list[Evidence]:
         return [write for client in self.clients if client.workload.db == db for write in client.acknowledged]
 
     def verify_node(self, node: Node) -> int:
@@ -142,12 +143,12 @@ class Load:
             expect(connection, "OK", "READONLY")
             return sum(self.verify(connection, db) for db in {client.workload.db for client in self.clients})
 
-    def verify(self, connection: Connection, db: int) -> int:
+    def verify(self, connection: Connection, db: int | str) -> int:
         """Checks that a server has every acknowledged write of one database. Returns their number."""
         return verify_writes(connection, db, self.acknowledged(db))
 
 
-def verify_writes(connection: Connection, db: int, writes: list[Evidence]) -> int:
+def verify_writes(connection: Connection, db: int | str, writes: list[Evidence]) -> int:
     expect(connection, "OK", "SELECT", db)
     missing, end = writes, time.monotonic() + LAG_SECONDS
     while missing := [(request, reply) for request, reply in missing if connection.call(*request) != reply]:
