@@ -33,7 +33,21 @@ PAGES = [
     packages.ROOT / "docs" / "develop" / name for name in ("connecting.md", "sentinel-clients.md", "cluster-clients.md")
 ]
 # The ports that the examples use: those of `quorate demo`, of the proxy, and of the name with three addresses.
-NODE_PORTS, SENTINEL_PORTS, PROXY_PORT, SHARED_PORT = (9000, 9001, 9002), (26379, 26380, 26381), 6379, 7000
+NODE_PORTS, SENTINEL_PORTS, PROXY_PORT, COMMON_PORT = (9000, 9001, 9002), (26379, 26380, 26381), 6379, 7000
+SHARED_PORTS = (6380, 6381, 6382)
+GLIDE = f"""from glide_sync import GlideClient, GlideClientConfiguration, NodeAddress
+client = GlideClient.create(GlideClientConfiguration([NodeAddress("127.0.0.1", {PROXY_PORT})]))
+"""
+# Like a Service of Kubernetes, this load balancer knows nothing about roles.
+BALANCER = f"""listen quorate
+    bind 127.0.0.1:{PROXY_PORT}
+    mode tcp
+    timeout connect 300ms
+    timeout client 1h
+    timeout server 1h
+    option redispatch 1
+    default-server check inter 300ms rise 1 fall 2
+"""
 CELERY_FLAGS = "--without-mingle --without-gossip --without-heartbeat"
 Command = Sequence[str | Path]
 
@@ -109,6 +123,13 @@ def in_java_and_php(suffix: str) -> list[Application]:
     ]
 
 
+def glide_on_shared_ports(name: str, ports: Sequence[int]) -> Application:
+    """GLIDE's standalone client, behind a load balancer that prefers the first of these ports."""
+    servers = (f"    server node{at} 127.0.0.1:{port}{' backup' * (at > 0)}\n" for at, port in enumerate(ports))
+    code = dict(python=GLIDE, haproxy=BALANCER + "".join(servers))
+    return Application(name, "", "writer_glide.py", "haproxy", is_proxied=True, survives=("kill",), code=code)
+
+
 APPLICATIONS = [
     Application("redis-py", "redis-py", "writer.py", "python3"),
     Application("ioredis", "ioredis", "writer.mjs", "node"),
@@ -119,6 +140,9 @@ APPLICATIONS = [
     Application("Sidekiq", "Sidekiq", "jobs.rb", "sidekiq", is_queue=True, pops=1),
     *in_java_and_php(""),
     Application("StackExchange.Redis", "StackExchange.Redis", "Writer.cs", "dotnet", library="StackExchange.Redis"),
+    # The first begins at the node that is killed. The second begins at a follower, whose own port it would refuse.
+    glide_on_shared_ports("GLIDE", SHARED_PORTS),
+    glide_on_shared_ports("GLIDE-follower", SHARED_PORTS[::-1]),
     Application("TLS", "Passwords and TLS", "writer.py", "python3"),
     Application("HAProxy", "HAProxy", "writer.py", "haproxy", is_proxied=True),
     Application("Celery-proxy", "Celery behind HAProxy", "jobs.py", "haproxy", is_queue=True, pops=1, is_proxied=True),
@@ -142,9 +166,13 @@ class Place:
     def of(cluster: FailingCluster) -> Place:
         ports = dict(zip(NODE_PORTS, (node.port for node in cluster.nodes)))
         ports |= dict(zip(SENTINEL_PORTS, (cluster.sentinel_ports[node] for node in cluster.nodes)))
-        ports |= {PROXY_PORT: cluster.machine.port(), SHARED_PORT: cluster.shared_port}
+        ports |= dict(zip(SHARED_PORTS, (cluster.shared_ports[node] for node in cluster.nodes)))
+        ports |= {PROXY_PORT: cluster.machine.port(), COMMON_PORT: cluster.common_port}
         addresses = " ".join(cluster.ips[node] for node in cluster.nodes)
         return Place(ports, dict(ADDRESSES=addresses), authority=cluster.authority)
+
+    def with_own_ports(self, text: str) -> str:
+        return re.sub(r"\b\d{4,5}\b", lambda found: str(self.ports.get(int(found[0]), found[0])), text)
 
 
 def section_below(heading: str) -> str:
@@ -161,7 +189,7 @@ def examples(heading: str, place: Place) -> dict[str, str]:
     for port, host in place.hosts.items():
         section = re.sub(rf"localhost(?=\W+{port}\b)", host, section)
     section = section.replace("{jobs}", f"{{{place.prefix}jobs}}")
-    section = re.sub(r"\b\d{4,5}\b", lambda found: str(place.ports.get(int(found[0]), found[0])), section)
+    section = place.with_own_ports(section)
     return dict(re.findall(r"^```(\w+)\n(.*?)^```", section, flags=re.M | re.S))
 
 
@@ -172,7 +200,8 @@ def prepare(application: Application, place: Place, home: Path) -> list[Command]
         return application.build(home)
     if place.authority:
         shutil.copy(place.authority, home)
-    code = application.code or examples(application.heading, place)
+    code = {language: place.with_own_ports(text) for language, text in application.code.items()}
+    code = code or examples(application.heading, place)
     commands = prepare_program(application, code, home)
     if application.is_proxied:
         (home / "haproxy.cfg").write_text(code.get("haproxy") or examples("HAProxy", place)["haproxy"])

@@ -1,4 +1,4 @@
-"""Three nodes with sentinel and cluster ports, of which one can be killed, frozen or cut off from the others."""
+"""Three nodes with all kinds of ports, of which one can be killed, frozen or cut off from the others."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NOTICED_SECONDS = 3
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--follower", action="store_true", help="a follower fails, not the leader")
     parser.add_argument("--late", action="store_true", help="the applications start after the fault")
-    parser.add_argument("--flags", default="", help="more flags for the nodes, such as --flags=--sentinel-replicas")
+    parser.add_argument("--flags", default="", help="more flags for the nodes, such as --flags=--read-lease=1s")
 
 
 def has_socket(process_id: int, port: int) -> bool:
@@ -62,13 +62,15 @@ class FailingCluster(Cluster):
         self.authority = self.add_secret()
         self.sentinel_ports = {node: machine.port() for node in self.nodes}
         self.cluster_ports = {node: machine.port() for node in self.nodes}
-        # Each node also listens on the shared port, at an address of its own.
-        self.shared_port = machine.port()
+        self.shared_ports = {node: machine.port() for node in self.nodes}
+        # Each node also listens on this port, at an address of its own.
+        self.common_port = machine.port()
         self.ips = {node: f"127.0.0.{at + 2}" for at, node in enumerate(self.nodes)}
         self.relays: list[MemberRelay] = []
         for node in self.nodes:
             node.name = f"127.0.0.1:{node.port}"
-            node.flags += ["--listen", f"{self.ips[node]}:{self.shared_port}"]
+            node.flags += ["--listen", f"{self.ips[node]}:{self.common_port}"]
+            node.flags += ["--shared-port", self.shared_ports[node]]
             node.flags += ["--sentinel-port", self.sentinel_ports[node], "--cluster-port", self.cluster_ports[node]]
             if fault == "cut":
                 relay = MemberRelay(node.port)

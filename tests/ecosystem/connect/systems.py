@@ -110,7 +110,7 @@ class Quorate(System):
         peers = ",".join(f"{address}:{PORT}" for address in ADDRESSES)
         for host in self.hosts:
             host.add_server(
-                quorate, PORT, "--like-redis", "--sentinel-replicas", "--sentinel-port", SENTINEL_PORT,
+                quorate, PORT, "--sentinel-port", SENTINEL_PORT,
                 "--peers", peers, "--listen", host.address, "--advertise", host.address, "--trust-network",
                 "--suspect-timeout", SUSPECT_MS, "--notify-keyspace-events", EVENTS, *flags,
             )
