@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+from pathlib import Path
 
 from deployment import ARCHIVE, Deployment, follows
 from guides import Command, Section, section
@@ -139,26 +140,26 @@ def restore_at_start(d: Deployment, guide: Section) -> None:
     lost, random = LostDisks(d), d.interrupter.random
     victims = random.sample(d.near, random.randint(1, len(d.near)))
     start(d.near)
-    if d.interrupter.await_moment("restore-if-empty", f"{len(victims)} of the nodes", forms_within):
+    if d.interrupter.await_moment("the restore at the start", f"{len(victims)} of the nodes", forms_within):
         kill(victims)
         start(victims)
     lost.finish(guide)
 
 
 def restore_into_cluster(d: Deployment, guide: Section) -> None:
-    lost = LostDisks(d)
+    """Nodes with a new archive form an empty cluster, which is filled from the old one."""
+    lost, old, new = LostDisks(d), d.archive, f"{d.archive}-{time.time_ns()}"
+    if not new.startswith("s3://"):
+        Path(new).mkdir()
     for host in d.near:
-        host.configure("restore-if-empty = false")
+        host.configure(f'archive = "{new}"')
     start(d.near)
     await_serving(d.near)
-    until(lambda: guide.inline("archive_foreign") in d.db1.problems(), "the status names the archive")
-    for success in successes(d, "restore --to", guide.take("--to").replace({ARCHIVE: d.archive}), cluster=d.near):
+    for success in successes(d, "restore --to", guide.take("--to").replace({ARCHIVE: old}), cluster=d.near):
         lost.check(leader(d.near), success.report)
     # The restore has set back the queue, which the application used meanwhile.
     d.clients.give_up(lost.ended_at, time.time(), only="BullMQ")
     lost.finish(guide)
-    for host in d.near:
-        host.unset("restore-if-empty")
 
 
 def restore_into_directory(d: Deployment, guide: Section) -> None:

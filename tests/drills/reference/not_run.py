@@ -2,8 +2,8 @@
 
 NOT_RUN = {
     "needs Kubernetes; tests/packaging/kubernetes runs it": {
-        "kubernetes.md": """install upgrade-or-change-the-size while-a-pod-is-down users-and-passwords tls back-up
-            return-to-an-earlier-time two-regions switch-and-switch-back if-a-region-is-lost""",
+        "kubernetes.md": """install upgrade-or-change-the-size upgrade-from-040 while-a-pod-is-down users-and-passwords
+            tls back-up return-to-an-earlier-time two-regions switch-and-switch-back if-a-region-is-lost""",
     },
     "builds or installs the program, which comes before the deployment; tests/packaging/deploy has the packages": {
         "install.md": """in-place-of-redis-server from-a-release tarball container-image docker-compose
@@ -15,9 +15,6 @@ NOT_RUN = {
     "is a benchmark, which needs control groups": {"spilling.md": "measurements"},
     "is about a server that was started as redis-server": {
         "redis-server.md": "in-place-of-redis-server in-tests several-nodes",
-    },
-    "needs a release before Raft, which lacks the deployment's settings; tests/drills/upgrade runs it": {
-        "restarts-and-upgrades.md": "from-a-release-before-raft",
     },
     "needs faulty memory or a bug; its remedy is that of a lost node, which is run": {"failures.md": "keys-differ"},
     "needs a shard that has lost slots, and gives up keys that no client can name; the simulator has it": {

@@ -40,13 +40,6 @@ def change_settings(d: Deployment, change: Section, cache: Section) -> None:
     apply("noeviction")
 
 
-@follows("configuration.md", "behave-like-redis")
-def turn_on_like_redis(d: Deployment, _: Section) -> None:
-    """The setting is removed first, and added again as to an existing cluster."""
-    d.configure(d.near, "like-redis = false")
-    d.configure(d.near, "like-redis = true")
-
-
 @follows("restarts-and-upgrades.md", "stop-a-node", "move-the-leadership")
 def restart(d: Deployment, stop: Section, failover: Section) -> None:
     d.run(stop)
@@ -223,7 +216,7 @@ def change_address(d: Deployment, _: Section) -> None:
 
 
 PROCEDURES = [
-    *(monitor, change_settings, turn_on_like_redis, restart, upgrade),
+    *(monitor, change_settings, restart, upgrade),
     *(change_password, reset_password, log_in_with_certificate, keep_users_in_file, change_secret),
     *(back_up, restore_backup, set_back, change_members, change_address),
 ]

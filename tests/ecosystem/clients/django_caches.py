@@ -25,7 +25,7 @@ settings.configure(
         # A cache may lose data, so it uses the eventual database, which waits for no other node.
         "eventual": {
             "BACKEND": "django.core.cache.backends.redis.RedisCache",
-            "LOCATION": f"{NODE}/2",
+            "LOCATION": f"{NODE}/1002",
         },
     }
 )

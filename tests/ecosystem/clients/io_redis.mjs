@@ -71,7 +71,7 @@ await run('the quorum database', async (c) => {
   assert.equal(await c.set('level', 'x'), 'OK');
   assert.equal(await c.get('level'), 'x');
   await assert.rejects(c.incr('n'), /strong database/);
-}, { db: 1 });
+}, { db: 1001 });
 await run('about the server', async (c) => {
   assert.match(await c.info(), /redis_version:7/);
   assert.equal(await c.ping(), 'PONG');

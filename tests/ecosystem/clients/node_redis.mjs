@@ -69,7 +69,7 @@ for (const RESP of [2, 3]) {
     assert.equal(await c.set('level', 'x'), 'OK');
     assert.equal(await c.get('level'), 'x');
     await assert.rejects(c.incr('n'), /strong database/);
-  }, '/2');
+  }, '/1002');
   await run('about the server', async (c) => {
     assert.match(await c.info('server'), /redis_version:7/);
     assert.equal((await c.configGet('databases')).databases, '16');

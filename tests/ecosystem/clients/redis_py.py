@@ -143,7 +143,7 @@ def threads(p):
 
 
 def levels(p):
-    for db, name in ((1, "quorum"), (2, "eventual")):
+    for db, name in ((1001, "quorum"), (1002, "eventual")):
         r = redis.Redis.from_url(f"redis://localhost:{PORTS[0]}/{db}?protocol={p}")
         same((r.set("level", name), r.get("level")), (True, name.encode()))
         raises(redis.ResponseError, lambda: r.incr("n"), "needs the strong database")
@@ -155,7 +155,8 @@ def server(p):
     same((r.ping(), r.echo("x")), (True, b"x"))
     assert r.client_getname() in ("checks", b"checks")
     info = r.info()
-    same((info["redis_version"][:2], info["role"], info["loading"]), ("7.", "master", 0))
+    same((info["redis_version"][:2], info["loading"]), ("7.", 0))
+    same(sorted(client(p, node).info()["role"] for node in range(3)), ["master", "slave", "slave"])
     same(r.config_get("databases"), {"databases": "16"})
     assert r.time()[0] > 0 and r.lastsave() is not None and r.command_count() > 60
     assert r.client_id() > 0 and "get" in r.command()

@@ -2,7 +2,7 @@
 
 import json
 import sys
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -81,7 +81,7 @@ def check_levels(browser: Browser, node: Node) -> None:
     levels = each("#databases tbody td:first-child", "firstChild.textContent")
     browser.ask("Page.navigate", url=f"http://127.0.0.1:{node.http}/")
     browser.wait(f"{levels}.join() === 'strong'")
-    node.ask("SELECT 1", "SET name john")
+    node.ask("SELECT quorum", "SET name john")
     browser.wait(f"{levels}.join() === 'strong,quorum'")
 
 
@@ -108,12 +108,11 @@ def check_shards(browser: Browser, nodes: list[Node], added: list[Node], shots: 
     links_to(browser, [other.http for other in nodes[1:] + added])
     shows_of_each_member(browser, nodes[0], 6)
     look(browser, shots, "shards")
-    # Database 2 refuses lists. That is a problem of a follower in another shard, which this node has no link to.
+    # This is a problem of a follower in another shard, which this node has no link to.
     follower = next(node for node in added if f"localhost:{node.port}" != leader)
-    with suppress(AssertionError):
-        follower.ask("SELECT 2", "LPUSH list a")
-    shows(browser, "#problems .warning a", f"localhost:{follower.port}")
-    shows(browser, "#members .health", "database refusals")
+    follower.ask("CONFIG SET maxmemory 1")
+    shows(browser, "#problems a", f"localhost:{follower.port}")
+    shows(browser, "#members .health", "memory full")
     follower.process.kill()
     shows(browser, "#members .critical", f"localhost:{follower.port}")
     shows(browser, "#events", f"localhost:{follower.port} became unreachable")
