@@ -32,7 +32,7 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn links_lead_to_existing_sections() {
     let mut broken = Vec::new();
-    for path in pages().into_iter().chain([readme()]) {
+    for path in pages().into_iter().chain([readme(), home().join("CHANGELOG.md")]) {
         let from = path.parent().expect("a folder");
         for link in links(&read(&path)) {
             let (target, section) = link.split_once('#').unwrap_or((link, ""));
