@@ -43,17 +43,17 @@
 //! 7. `strong/client/attempts.rs` releases the reply. A follower finds the reply to what it forwarded in the entry. If
 //!    the cluster makes no progress, [`base::deadlines`] decides when the request fails.
 //!
-//! # The path of a SET in databases 1 and 2
+//! # The path of a SET in the weaker databases
 //!
 //! 1. `node/commands/leaderless/` calls the same function of the command, with a `Tx` that turns it into an operation.
-//! 2. Database 1: `leaderless/quorum/` first asks a majority for their versions of the key.
+//! 2. For the quorum database, `leaderless/quorum/` first asks a majority for their versions of the key.
 //! 3. `leaderless/replica/operations.rs` assigns a version from this node's clock. The record goes into the
 //!    [store](data::store), the next batch of the log, and the stream to each peer.
 //! 4. At the peer `leaderless/replica/exchange.rs` merges it into the replica. When the log has it,
 //!    `Node::handle_durable` (`node/handlers/disk.rs`) sends one acknowledgement for all records so far.
 //! 5. The acknowledged records leave the stream, and `leaderless/quorum/inflight.rs` counts a vote for each write that
 //!    waits for a majority.
-//! 6. The reply is sent when the log has the record, in database 1 the logs of a majority.
+//! 6. The reply is sent when the log has the record, in the quorum database the logs of a majority.
 //!
 //! The specification begins at `docs/internals/overview.md`. Comments cite its invariants and rules by number (I3, L7),
 //! and the rules of `docs/internals/membership.md` (M2), which `cluster/changes.rs` and `node/handlers/membership.rs`
@@ -81,7 +81,7 @@
 //! | `net` | links between nodes, dialing, frames, and the tables of messages | what a message means |
 //! | `cluster` | the members, the cluster's identity, and whether this node votes | keys, commands, links |
 //! | `strong` | the strong databases: batches on Raft, blocked clients, snapshots, slot moves | connections |
-//! | `leaderless` | databases 1 and 2: versions, streams, quorum rounds, repair, tombstones | connections, Raft |
+//! | `leaderless` | the weaker databases: versions, streams, quorum rounds, repair, tombstones | connections, Raft |
 //!
 //! | `src/server` | has | knows nothing of |
 //! |---|---|---|
@@ -113,7 +113,9 @@
 //!
 //! | term | meaning |
 //! |---|---|
-//! | strong databases | 0 and 3 to 15, which share one Raft log |
+//! | strong databases | 0 to 15, which share one Raft log |
+//! | weaker databases, levels | `quorum` and `eventual`, which need no leader; clients select them as 1001 and 1002 |
+//! | open, closed | of the database numbers 1 and 2, which once selected the levels: whether SELECT accepts them |
 //! | term | the time of at most one leader, by its number |
 //! | entry | of the Raft log: the changes of some requests, or a configuration |
 //! | piece | a part of a large entry, or of a large value in a checkpoint, snapshot, backup or slot move |
@@ -136,13 +138,13 @@
 //! | identity | of a cluster: what tells it from another one with the same founders |
 //! | displaced | of a node: its directory may be the wrong one, so it serves no data; the code calls this `Fenced` |
 //! | fenced | of a cluster: it refuses writes in favour of another one |
-//! | stream | the writes of databases 1 and 2 that a node sends to a peer, in order, over any number of links |
+//! | stream | the writes of the weaker databases that a node sends to a peer, in order, over any number of links |
 //! | session | the life of a stream: it ends when a peer restarts or falls too far behind |
 //! | session, in `strong/` | the requests of one client that are not answered yet |
 //! | outbox | the part of a stream that the peer has not acknowledged |
 //! | group commit | one batch of log entries per turn, synced together |
 //! | in flight | written, but not yet durable at a majority |
-//! | operation | of databases 1 and 2: one read, set or deletion of one key |
+//! | operation | of the weaker databases: one read, set or deletion of one key |
 //! | parked | waiting for a leader |
 //! | repair pass | a comparison of two replicas by digests, which copies what is missing |
 //! | GC watermark | the version up to which all members have everything, so that tombstones can go |

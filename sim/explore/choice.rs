@@ -264,7 +264,7 @@ impl World {
     }
 }
 
-/// Whether `bytes` contains only pings and the repair frames of databases 1 and 2.
+/// Whether `bytes` contains only pings and the repair frames of the weaker databases.
 fn is_other(mut bytes: &[u8]) -> bool {
     while let FrameStep::Complete { frame, consumed } = Frame::next(bytes, FRAME_SIZE_MAX) {
         let other = matches!(

@@ -11,8 +11,8 @@
 //! notice that at different times. Sessions continue over new links, and unacknowledged data is sent again (`wires`).
 //!
 //! To keep a search small, a setup may let disks complete and responses arrive instantly. The handshake of a new link
-//! is one step. Pings and the repair of databases 1 and 2 take no step of their own, and all nodes learn of a crash at
-//! once. All nodes are connected when the search starts.
+//! is one step. Pings and the repair of the weaker databases take no step of their own, and all nodes learn of a crash
+//! at once. All nodes are connected when the search starts.
 //!
 //! A membership change (`members`) takes hundreds of messages, so its setups name the few links on which the order of
 //! delivery is searched.

@@ -177,7 +177,7 @@ pub const SMALL: &[Setup] = &[
         stalled: &[(L, D)],
         ..NO_TIMERS
     },
-    // Database 1: two reads while a write is being replicated.
+    // The quorum database: two reads while a write is being replicated.
     Setup {
         name: "quorum reads",
         asks: &[(L, ClientOp::Set("a")), (L, ClientOp::Get), (B, ClientOp::Get)],

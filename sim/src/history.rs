@@ -55,7 +55,7 @@ impl Entry {
         self.op.key()
     }
 
-    /// Returns whether the request is for database 1 or 2.
+    /// Returns whether the request is for a weaker database.
     pub const fn is_leaderless(&self) -> bool {
         matches!(self.db, 1 | 2)
     }

@@ -48,11 +48,11 @@ pub struct Limits {
     pub script_steps_max: u64,
     /// Bytes of memory that a script may use: enough to read the largest value and compute another.
     pub script_memory_max: usize,
-    /// Operations in progress outside database 2 at which the node stops reading from all clients. Each takes a few
-    /// hundred bytes on this node, and an entry in a frame to each member.
+    /// Operations in progress outside the eventual database at which the node stops reading from all clients. Each
+    /// takes a few hundred bytes on this node, and an entry in a frame to each member.
     pub requests_max: usize,
     /// Bytes of the operations in `requests_max` and their answers at which the node stops reading from all clients.
-    /// Also the bytes of records that reads in database 1 transfer at a time, in addition to the streams.
+    /// Also the bytes of records that reads in the quorum database transfer at a time, in addition to the streams.
     pub requests_size_max: usize,
     /// How long a client whose requests are paused may neither read nor send anything, before it is disconnected.
     pub output_stall: Millis,
@@ -78,8 +78,8 @@ pub struct Limits {
     pub offer_size: usize,
     /// Slots whose digests go into one repair message: 4 KiB.
     pub repair_span: u32,
-    /// Bytes of tombstones in databases 1 and 2 above which they are removed without waiting for unreachable members.
-    /// This is about 300,000 keys, so that most restarts finish before it is reached.
+    /// Bytes of tombstones in the weaker databases above which they are removed without waiting for unreachable
+    /// members. This is about 300,000 keys, so that most restarts finish before it is reached.
     pub tombstones_size_max: u64,
     /// Bytes buffered for the log while the disk is busy, at which the node stops reading and resumes no paused
     /// request. The input of one read may exceed this, up to the size of a batch.
@@ -270,8 +270,8 @@ pub struct Timing {
     pub skew_tolerated: Millis,
     /// The maximum clock skew. A clock that is further than this from those of a majority counts as wrong.
     pub skew_max: Millis,
-    /// How long a request waits without a leader or a majority, and the timeout of an operation in database 1. The
-    /// request is then answered NOREPLICAS if nothing was written, otherwise INDOUBT. Clients time out after 2 or 3
+    /// How long a request waits without a leader or a majority, and the timeout of an operation in the quorum database.
+    /// The request is then answered NOREPLICAS if nothing was written, otherwise INDOUBT. Clients time out after 2 or 3
     /// seconds and then don't know which applies; electing a leader takes less than one second.
     pub request: Millis,
     /// How long a request of the strong databases waits while there is a leader with a majority, but nothing is

@@ -212,7 +212,7 @@ fn a_request_that_was_running_when_its_leader_stopped_is_not_retried() {
     });
 }
 
-/// A node stores a new script like a write to database 2, whose version no other node may see before a sync.
+/// A node stores a new script like a write to the eventual database, whose version no other node may see before a sync.
 #[test]
 fn a_slow_disk_does_not_silence_a_node_that_has_written_to_other_databases() {
     for (node, request) in [(0, "EVAL \"return 1\" 0"), (1, "SELECT 1002\r\nSET k v")] {

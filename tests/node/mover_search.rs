@@ -1,4 +1,4 @@
-//! Searches a move of databases 1 and 2: every fault, and every pair of faults, is tried in every round of the move.
+//! Searches a move of the weaker databases: every fault, and every pair of faults, is tried in every round of the move.
 //!
 //! In a round, each link delivers what it has, each disk completes its batch, and a millisecond passes. Clients write a
 //! new key of the moving slot in each round, so one run has writes before and after each step. In the end the move must
@@ -117,7 +117,7 @@ impl World {
         for node in if self.size == 1 { 0..1 } else { all.clone() } {
             faults.extend([Fault::Cut(node), Fault::Isolate(node), Fault::RestartAlone(node)]);
         }
-        // The loss of a disk of the first shard could lose writes of database 2 without any move.
+        // The loss of a disk of the first shard could lose writes of the eventual database without any move.
         if self.size == 3 && self.faults.is_empty() {
             faults.extend(self.cluster.leader_beside(self.size).map(Fault::LoseDisk));
         }

@@ -1,4 +1,4 @@
-//! The keys of databases 1 and 2 follow their slots, while members fail at each step.
+//! The keys of the weaker databases follow their slots, while members fail at each step.
 
 use base::{
     limits::Limits,

@@ -246,7 +246,7 @@ fn simultaneous_writes_at_all_nodes_fit_on_each_disk() {
     }
 }
 
-/// Writes values of 1 kB to database 2 at a node, one after the other, until one is refused.
+/// Writes values of 1 kB to the eventual database at a node, one after the other, until one is refused.
 fn fill_eventual(stage: &mut Stage, node: usize) {
     let mut sets = (0..100).map(|at| format!("SET {node}-{at} {}", "v".repeat(1000)));
     assert!(

@@ -237,7 +237,7 @@ pub(crate) fn a_key_that_moves_between_other_shards_is_dropped() {
     let (key, clients) = (shards.key_of(2), [0, 3].map(|node| tracker(&mut shards, node, "")));
     shards.ask(0, &format!("SET {key} old"));
     clients.into_iter().for_each(|client| _ = shards.say(client, &format!("GET {key}")));
-    // Databases 1 and 2 can't move without that member, so the shard stays, and the link to it.
+    // The weaker databases can't move without that member, so the shard stays, and the link to it.
     shards.0.crash(follower(&shards, 2));
     assert_eq!(shards.ask(0, "SHARDS REMOVE 2"), "+OK");
     shards.0.advance(Millis(500));

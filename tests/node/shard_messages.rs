@@ -341,7 +341,7 @@ fn subscribe_while_the_last_owner_is_away(has_listened: bool) {
     }
     part(&mut shards, [node], 1);
     assert_eq!(shards.ask(leader, &format!("PUBLISH {name} old")), ":0");
-    // Databases 1 and 2 can't move without that member, so the shard stays.
+    // The weaker databases can't move without that member, so the shard stays.
     shards.0.crash(follower(&shards, 1));
     assert_eq!(shards.ask(leader, "SHARDS REMOVE 1"), "+OK");
     shards.0.advance(Millis(1000));
@@ -445,7 +445,7 @@ pub(crate) fn a_shard_that_has_not_heard_of_its_removal_publishes_nothing_in_vai
     let mut shards = Shards::new(2);
     let (node, leader) = (follower(&shards, 0), shards.leader(1));
     let listener = subscriber(&mut shards, node, "SUBSCRIBE news");
-    // Databases 1 and 2 can't move without that member, so the shard stays without the other slots.
+    // The weaker databases can't move without that member, so the shard stays without the other slots.
     let absent = follower(&shards, 1);
     shards.0.crash(absent);
     assert_eq!(shards.ask(0, "SHARDS REMOVE 1"), "+OK");

@@ -135,7 +135,7 @@ pub(crate) fn a_shard_stays_while_another_one_waits_for_its_word() {
     stage.cluster.stall(3, 0);
     assert_eq!(stage.ask(0, "SHARDS REMOVE 2;SHARDS REMOVE 3"), "+OK +OK");
     stage.until_owned(1, 1);
-    // The keys of databases 1 and 2 go there only once their move to the last shard has failed.
+    // The keys of the weaker databases go there only once their move to the last shard has failed.
     stage.run(1300);
     assert!(stage.shard_state(0).is_some_and(|first| first.assignment.get(ShardId(3)).is_some()));
     stage.cluster.heal();

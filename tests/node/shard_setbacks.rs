@@ -46,7 +46,7 @@ impl Stage {
         }
     }
 
-    /// A key of a strong database, and one of database 2.
+    /// A key of a strong database, and one of the eventual database.
     fn read(&mut self, node: usize, key: &str) -> String {
         [0, 2].map(|db| self.ask_in(db, node, &format!("GET {key}"))).join(" ")
     }

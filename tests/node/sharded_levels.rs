@@ -1,4 +1,4 @@
-//! Databases 1 and 2 with several shards: any node serves them, and what clients see when a host fails.
+//! The weaker databases with several shards: any node serves them, and what clients see when a host fails.
 
 use base::{probe::Mutant, time::Millis};
 

@@ -179,7 +179,7 @@ fn a_move_to_a_full_shard_is_a_problem_until_it_has_room() {
     shards.0.advance(Millis(2000));
     assert_eq!(problems(&mut shards, 4), ["move_stuck"]);
     assert!(shards.ask(4, "STATUS").contains("shard 0 takes no slots of shard 1: it has no room"));
-    // The slot has moved only for databases 1 and 2, where it is empty.
+    // The slot has moved only for the weaker databases, where it is empty.
     assert_eq!(shards.ask(0, &format!("SET {key} 2")), "+OK");
     assert!(shards.ask(0, &format!("SELECT 1001\r\nSET {key} 2")).starts_with("+OK -OOM"));
     limit(&mut shards, 0);

@@ -55,8 +55,8 @@ fn as_text(data: &[u8]) {
     assert!(!stays || !whole.contains(&b'\r'), "plain replies are lines that end with LF");
 }
 
-/// Sends the input to a whole node, which also executes the server commands and those of databases 1 and 2. Its replies
-/// are not compared, because some of them show buffer sizes and times.
+/// Sends the input to a whole node, which also executes the server commands and those of the weaker databases. Its
+/// replies are not compared, because some of them show buffer sizes and times.
 fn at_node(data: &[u8]) {
     let Some((_, bytes)) = data.split_first() else { return };
     let limits = Limits { script_steps_max: 5000, script_memory_max: 1 << 20, ..LIMITS };

@@ -1,10 +1,10 @@
 //! Runs operations, partitions, crashes and restarts on an in-memory cluster, and compares the result with a simple
 //! key-value model.
 //!
-//! This tests database 2, and that all replicas converge. Time passes between operations and all clocks are correct, so
-//! a later write wins wherever it was accepted, and the model predicts what every replica must hold in the end. A crash
-//! loses nothing while all replicas agree. Otherwise it may lose what only that node had: any state since the last
-//! agreement may survive, or none.
+//! This tests the eventual database, and that all replicas converge. Time passes between operations and all clocks are
+//! correct, so a later write wins wherever it was accepted, and the model predicts what every replica must hold in the
+//! end. A crash loses nothing while all replicas agree. Otherwise it may lose what only that node had: any state since
+//! the last agreement may survive, or none.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Explicit-state models of databases 1 and 2 under the rules of `docs/internals/membership.md`.
+//! Explicit-state models of the weaker databases under the rules of `docs/internals/membership.md`.
 //!
 //! [`quorum`] and [`watermark`] are the models. Each runs in a [`world`], and [`search`] explores its [`scenarios`].
 //! The models share no code with the server. They assume that each epoch has exactly one configuration, which Raft

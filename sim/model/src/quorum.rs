@@ -1,8 +1,8 @@
-//! A model of databases 1 and 2 (M7), with one key in each and no deletions.
+//! A model of the weaker databases (M7), with one key in each and no deletions.
 //!
-//! Database 1 is linearizable if no operation ends with a version below one that a client saw before the operation
-//! started. A write to database 2 must remain on some member, unless the node that accepted it is dead or a disk is
-//! lost.
+//! The quorum database is linearizable if no operation ends with a version below one that a client saw before the
+//! operation started. A write to the eventual database must remain on some member, unless the node that accepted it is
+//! dead or a disk is lost.
 
 use crate::{
     configuration::{ByNode, Node, Set},
@@ -19,9 +19,9 @@ pub(crate) struct Quorum {
     reported: Set,
     /// Whether the coordinator knows of the disk loss. It learns of it as late as possible: with a report.
     loss_reported: bool,
-    /// The highest version of database 1 that a client has seen.
+    /// The highest version of the quorum database that a client has seen.
     shown: Version,
-    /// A bit for each write to database 2 that must survive.
+    /// A bit for each write to the eventual database that must survive.
     acknowledged: u8,
 }
 
@@ -31,7 +31,7 @@ type Version = (u8, u8);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Table {
     version: Version,
-    /// A bit for each write of database 2.
+    /// A bit for each write of the eventual database.
     local: u8,
 }
 

@@ -60,7 +60,7 @@ pub(crate) enum Rule {
 #[derive(Clone, Copy, Default, Hash)]
 pub(crate) struct Budget {
     pub(crate) writes: u8,
-    /// Writes to database 2.
+    /// Writes to the eventual database.
     pub(crate) local_writes: u8,
     pub(crate) reads: u8,
     pub(crate) delays: u8,

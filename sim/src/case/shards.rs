@@ -93,9 +93,9 @@ pub enum MoveStep {
     OwnerCommitted,
     DropLogged,
     DropCommitted,
-    /// A move of databases 1 and 2 has started, and the shard's members stop serving the slots.
+    /// A move of the weaker databases has started, and the shard's members stop serving the slots.
     FreezeCommitted,
-    /// The outcome of a move of databases 1 and 2 is logged: which shard gets the slots.
+    /// The outcome of a move of the weaker databases is logged: which shard gets the slots.
     OutcomeLogged,
 }
 
@@ -143,7 +143,7 @@ impl MoveStep {
         Self::OutcomeLogged,
     ];
 
-    /// Whether the step belongs to a move of databases 1 and 2.
+    /// Whether the step belongs to a move of the weaker databases.
     pub const fn is_of_levels(self) -> bool {
         matches!(self, Self::FreezeCommitted | Self::OutcomeLogged)
     }

@@ -2,8 +2,8 @@
 //!
 //! The horizon is the version up to which the remaining members remove tombstones without waiting for the absent ones.
 //! No replica may end up with a value that is older than a tombstone removed in this way. The remaining members must
-//! not keep more tombstones than their limit. A write to database 2 may be missing only if a node has saved it as an
-//! unmerged write.
+//! not keep more tombstones than their limit. A write to the eventual database may be missing only if a node has saved
+//! it as an unmerged write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,7 +80,7 @@ impl World<'_> {
     /// Returns a failure if a deleted key has reappeared after all replicas have converged. Runs with data loss are
     /// exempt, because merging all disks may bring the key back.
     pub(super) fn returned_key(&self) -> Option<Failure> {
-        // Half of the members may remove a tombstone of database 1 that no majority ever had.
+        // Half of the members may remove a tombstone of the quorum database that no majority ever had.
         let lasts = |db: u8| !self.lost && (db == 2 || !self.has_halves());
         let mut removed = self.absences.removed.iter().filter(|((db, _), _)| lasts(*db));
         removed.find_map(|((number, key), tombstone)| {

@@ -25,7 +25,7 @@ const RAFT: u8 = 1;
 #[derive(Default, PartialEq, Eq)]
 struct Contents {
     entries: BTreeSet<Position>,
-    /// The records of databases 1 and 2.
+    /// The records of the weaker databases.
     records: BTreeSet<(Db, Vec<u8>, u128)>,
 }
 
@@ -50,7 +50,7 @@ pub(super) fn may_damage(drives: &[&mut Drive]) -> bool {
     !has_recovered
 }
 
-/// Whether a disk has records of database 1, or says that it had some.
+/// Whether a disk has records of the quorum database, or says that it had some.
 pub(super) fn have_quorum_keys(drives: &[&mut Drive]) -> bool {
     let mut have_keys = false;
     for drive in drives {

@@ -239,8 +239,8 @@ impl World<'_> {
         self.net.schedule(self.net.now_us, Event::Wake(client));
     }
 
-    /// Whether a node must serve a database. Databases 0 and 1 need a majority of voting members, and a node that says
-    /// that it is ready claims to have one.
+    /// Whether a node must serve a database. The strong and quorum databases need a majority of voting members, and a
+    /// node that says that it is ready claims to have one.
     fn must_serve(&self, probe: &Probe) -> bool {
         let is_blocked = probe.db == 1 && self.is_quorum_blocked(probe.node);
         let is_ready = || {
@@ -251,7 +251,7 @@ impl World<'_> {
                 && (self.must_serve_majorities(probe.node, probe.db == 0) || is_ready()))
     }
 
-    /// Whether database 1 must wait at a node, because that node or too many others wait for a source.
+    /// Whether the quorum database must wait at a node, because that node or too many others wait for a source.
     fn is_quorum_blocked(&self, node: usize) -> bool {
         let waiting = self.waiting_for_source();
         let takes_part = |id: &&usize| self.votes(**id) && !waiting.contains(id);
@@ -338,7 +338,7 @@ impl World<'_> {
         self.case.config.core.len() == self.hosts.len()
     }
 
-    /// Whether a majority of the members votes, in the strong database or in database 1.
+    /// Whether a majority of the members votes, in the strong database or in the quorum database.
     fn has_majority(&self, is_strong: bool) -> bool {
         let counts = if is_strong { votes_everywhere } else { Node::votes };
         let votes = |node: &&usize| self.hosts[**node].node.as_deref().is_some_and(counts);

@@ -178,7 +178,7 @@ struct World<'c> {
     disk_failure: Option<String>,
     /// Whether some node has lost data that had been durable or acknowledged.
     lost: bool,
-    /// What databases 0 and 1 may have lost in a disaster recovery start.
+    /// What the strong and quorum databases may have lost in a disaster recovery start.
     disaster_loss: DisasterLoss,
     damage: recovery_state::Damage,
     operator: recovery_state::Operator,

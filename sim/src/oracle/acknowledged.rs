@@ -3,8 +3,8 @@
 //! A new write gets a version above all versions that its node has seen, and the highest version wins. So if a node
 //! acknowledged one write before it received another one for the same key, the first can't be the final value, and the
 //! node can't return it once the second is acknowledged. A key that was written and not deleted must exist. A value
-//! with an expiry may be gone once some clock shows that it has expired. A write to database 2 also counts as a
-//! deletion if a node has dropped it after a long absence and saved it in an `unmerged` file. Databases that were
+//! with an expiry may be gone once some clock shows that it has expired. A write to the eventual database also counts
+//! as a deletion if a node has dropped it after a long absence and saved it in an `unmerged` file. Databases that were
 //! flushed are skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use crate::{
 
 const ORACLE: &str = "acknowledged";
 
-/// Checks databases 1 and 2.
+/// Checks the weaker databases.
 pub fn check(observed: &Observed) -> Result<(), Failure> {
     let parts = apart(&observed.history);
     let flushes = parts.iter().filter(|entry| entry.op == Op::FlushDb);

@@ -3,8 +3,8 @@
 //! - A node reports its data directory as new only if it has never voted with that directory.
 //! - A peer has applied, in the current session, everything that it has acknowledged.
 //! - After a member has recovered, enough other members know that its earlier incarnations have ended, so that every
-//!   majority includes one of them. The member recovers databases 1 and 2 only from repair passes that began while the
-//!   sender was voting.
+//!   majority includes one of them. The member recovers the weaker databases only from repair passes that began while
+//!   the sender was voting.
 //! - KEYS lists only what is in the log.
 //! - A node always reads the first bytes of a connection.
 //! - The rules that the node's code states with [`base::probe::claims::must`] hold.

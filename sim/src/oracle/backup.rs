@@ -101,8 +101,8 @@ mod tests {
     use super::*;
     use crate::oracle::{Taken, samples};
 
-    /// Checks a backup of database 2 that ran from time 50 to 60 and contains `replica`. Returns the violation, if
-    /// there is one.
+    /// Checks a backup of the eventual database that ran from time 50 to 60 and contains `replica`. Returns the
+    /// violation, if there is one.
     fn wrong(mut history: Vec<Entry>, replica: Replica) -> Option<String> {
         let (op, outcome) = (Op::Backup { databases: vec![2] }, Outcome::Done);
         let (start_us, end_us) = (50, Some(60));

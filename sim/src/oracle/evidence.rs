@@ -40,7 +40,7 @@ pub struct Observed {
     pub left_out: BTreeSet<usize>,
     /// The size of a majority.
     pub quorum: usize,
-    /// What databases 0 and 1 may have lost.
+    /// What the strong and quorum databases may have lost.
     pub lost: DisasterLoss,
     /// The graceful stops (SIGTERM) of nodes. `None` if requests to other nodes may also fail for another reason.
     pub stops: Option<Stops>,
@@ -59,9 +59,9 @@ pub struct Observed {
     pub session_keys: BTreeSet<String>,
 }
 
-/// Tracks which writes databases 0 and 1 may have lost in a disaster recovery start, which continues with whatever some
-/// disk still has. It can lose a write that was acknowledged shortly before the first disk lost data, or between then
-/// and the start. It can also lose a deletion that only the lost disks had recorded.
+/// Tracks which writes the strong and quorum databases may have lost in a disaster recovery start, which continues with
+/// whatever some disk still has. It can lose a write that was acknowledged shortly before the first disk lost data, or
+/// between then and the start. It can also lose a deletion that only the lost disks had recorded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DisasterLoss {
     /// When the first disk lost data.
@@ -137,8 +137,8 @@ impl State {
 }
 
 impl Observed {
-    /// Returns whether `entry` is a write to database 2 that a node dropped after a long absence. In database 1 such a
-    /// drop never excuses a lost write.
+    /// Returns whether `entry` is a write to the eventual database that a node dropped after a long absence. In the
+    /// quorum database such a drop never excuses a lost write.
     pub(super) fn is_unmerged(&self, entry: &Entry) -> bool {
         let written = entry.key().zip(entry.value()).filter(|_| entry.db == 2);
         written.is_some_and(|(key, value)| self.unmerged.contains(&((2, key.into()), value.into())))

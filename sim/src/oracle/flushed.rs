@@ -61,7 +61,7 @@ mod tests {
     }
 
     /// Runs the oracle on a history with a flush and returns the violation, if there is one. Uses database 0 if
-    /// `quorum` is given, and database 2 otherwise.
+    /// `quorum` is given, and the eventual database otherwise.
     fn told_of(
         quorum: Option<usize>,
         read: Option<&str>,

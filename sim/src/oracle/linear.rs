@@ -1,10 +1,10 @@
-//! Checks that databases 0 and 1 are linearizable, key by key (docs/internals/overview.md#invariants, I15), and that
-//! the final value on each majority of the replicas is one that a read may return (I16). In database 1 concurrent DELs
-//! of a key may all report that they deleted it.
+//! Checks that the strong and quorum databases are linearizable, key by key (docs/internals/overview.md#invariants,
+//! I15), and that the final value on each majority of the replicas is one that a read may return (I16). In the quorum
+//! database concurrent DELs of a key may all report that they deleted it.
 //!
-//! In database 0 a value expires at a single moment, determined by a leader's clock. In database 1 each reader uses the
-//! clock of its node: as soon as any clock may show that the value has expired, some readers may find it and others
-//! not.
+//! In database 0 a value expires at a single moment, determined by a leader's clock. In the quorum database each reader
+//! uses the clock of its node: as soon as any clock may show that the value has expired, some readers may find it and
+//! others not.
 //!
 //! A write in doubt, or without a reply, may take effect once at any later time, or never. A refused write is left out,
 //! so its value counts as written by nobody.
@@ -36,7 +36,7 @@ pub fn check(observed: &Observed) -> Result<Histories, Failure> {
     let history = in_order(&observed.history);
     let history: Vec<&Entry> = history.iter().map(AsRef::as_ref).collect();
     let flushed = history.iter().any(|entry| entry.db == 1 && entry.op == Op::FlushDb);
-    // Skip database 1 if it was flushed, because which writes survive a flush depends on their versions.
+    // Skip the quorum database if it was flushed, because which writes survive a flush depends on their versions.
     let quorum = (!flushed).then_some(1);
     let several = |entry: &&Entry| {
         matches!(
@@ -176,7 +176,7 @@ fn operations(key: &str, entries: &[&Entry], skew_us: u64) -> Vec<Operation<Stri
     for (entry, term) in entries.iter().zip(&terms) {
         operations.extend(operation(key, entry, *term, ends));
     }
-    // Only database 0 gets an expiry operation: in database 1 a value does not expire for all readers at once.
+    // Only database 0 gets an expiry operation: in the quorum database a value does not expire for all readers at once.
     let strong = entries.iter().zip(terms).filter(|(entry, _)| entry.db == 0);
     operations.extend(strong.filter_map(|(entry, term)| end_of_term(entry, term?, skew_us)));
     operations
@@ -203,8 +203,8 @@ pub(super) fn operation(
         (other, _) => op_of(other, term)?,
     };
     let (start, end) = (entry.start_us, entry.end_us);
-    // A multi-key DEL in database 1 may or may not have deleted this key, unless it counted all of its keys: a value
-    // that had expired for this client may still exist for others.
+    // A multi-key DEL in the quorum database may or may not have deleted this key, unless it counted all of its keys: a
+    // value that had expired for this client may still exist for others.
     let may = matches!(entry.op, Op::MDel { .. }) && entry.db == 1 && ends;
     let end = end.filter(|_| !may || entry.outcome == Outcome::Count(entry.op.keys().len() as i64));
     let outcome = match &entry.outcome {
@@ -213,7 +213,7 @@ pub(super) fn operation(
             let pending = Operation { start, end: None, op, outcome: None, client: None };
             return (!entry.op.is_read()).then_some(pending);
         }
-        // In database 1 such a DEL writes a tombstone in any case, so its count is not checked.
+        // In the quorum database such a DEL writes a tombstone in any case, so its count is not checked.
         Outcome::Count(1..) if entry.db == 1 && op == StringsOp::Delete => None,
         Outcome::Count(count) => count_of(&entry.op, *count),
         Outcome::Done => was(&entry.op, true),

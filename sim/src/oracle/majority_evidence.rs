@@ -1,8 +1,8 @@
 //! Checks that a record which a node believes to be on a majority really is there, and stays there.
 //!
-//! An operation on database 1 is answered when a majority has the record. At that moment, and whenever a member begins
-//! to vote again, the running voters that have the version, together with the nodes that are down, must form a
-//! majority. Each voter that was counted must have the version.
+//! An operation on the quorum database is answered when a majority has the record. At that moment, and whenever a
+//! member begins to vote again, the running voters that have the version, together with the nodes that are down, must
+//! form a majority. Each voter that was counted must have the version.
 //!
 //! Keys with a tombstone, an expiry or a flush are skipped, because their records may be removed once all nodes have
 //! them. So is a version that is older than a tombstone which was removed because of a horizon.

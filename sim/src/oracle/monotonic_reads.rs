@@ -31,7 +31,7 @@ impl Ends<'_> {
     }
 }
 
-/// Checks databases 1 and 2. Valid only if no node lost durable data.
+/// Checks the weaker databases. Valid only if no node lost durable data.
 pub fn check(observed: &Observed) -> Result<(), Failure> {
     let mut flushed: BTreeSet<u8> = BTreeSet::new();
     let mut ends: BTreeMap<(u8, &str), Ends<'_>> = BTreeMap::new();

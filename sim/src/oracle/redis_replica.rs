@@ -3,7 +3,8 @@
 //! - A replica applies a SET only after some member has committed it. So it never sees a write that is undone.
 //! - In the end it has the strings of the leader, with their expiry times. It gets there only if its requests for
 //!   one-time dumps are answered.
-//! - A dump is refused if database 1 certainly has a key, and is not refused for weaker keys that nobody has written.
+//! - A dump is refused if the quorum database certainly has a key, and is not refused for weaker keys that nobody has
+//!   written.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -113,14 +114,14 @@ impl DumpRequest {
                 });
                 let stays = |key: &&str| !sent.iter().any(|(db, op)| may_delete(*db, op, key));
                 let key = sets.filter_map(Entry::key).find(stays);
-                key.map(|key| format!("a dump although database 1 has the key {key}"))
+                key.map(|key| format!("a dump although the quorum level has the key {key}"))
             }
         };
         wrong.map_or(Ok(()), |what| Err(malformed(&what)))
     }
 }
 
-/// Whether a request in `db` may remove `key` from database 1.
+/// Whether a request in `db` may remove `key` from the quorum database.
 fn may_delete(db: u8, op: &Op, key: &str) -> bool {
     let names_key = *op == Op::FlushDb || op.keys().contains(&key);
     *op == Op::FlushAll || (db == 1 && op.deletes() && names_key)

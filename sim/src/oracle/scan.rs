@@ -6,9 +6,9 @@
 //! throughout, and at most those that were ever written.
 //!
 //! In the event simulator, [`Watches`] observes the replica during an iteration, in every database. In addition, as
-//! long as no node loses durable data, some keys must exist if nobody deletes them: in databases 1 and 2 those that the
-//! node itself acknowledged or returned, and in database 0 those that any node acknowledged. There a key must also be
-//! missing if its last write is an acknowledged DEL.
+//! long as no node loses durable data, some keys must exist if nobody deletes them: in the weaker databases those that
+//! the node itself acknowledged or returned, and in database 0 those that any node acknowledged. There a key must also
+//! be missing if its last write is an acknowledged DEL.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -65,10 +65,11 @@ subjects! {
         /// A cached value is still current, or was invalidated.
         "caches",
     }
-    "Databases 1 and 2" {
+    "The weaker databases" {
         /// Every value was written by a client, and is not read after it has expired.
         "thin air",
-        /// An acknowledged write exists, was replaced, or in database 2 was saved to a file after a long absence.
+        /// An acknowledged write exists, was replaced, or in the eventual database was saved to a file after a long
+        /// absence.
         "acknowledged",
         /// A node never returns an older version than it returned before.
         "shown",
@@ -83,8 +84,8 @@ subjects! {
         /// Each term has one leader, which has all committed entries. All members commit the same entries, and reach
         /// the same keys. Damage loses no entry that has an intact copy, and none at all without an operator.
         "log",
-        /// A Redis replica applies only committed writes, and ends with the leader's strings. A request for a
-        /// one-time dump is answered. It is refused if database 1 has keys, but not for keys that nobody has written.
+        /// A Redis replica applies only committed writes, and ends with the leader's strings. A request for a one-time
+        /// dump is answered. It is refused if the quorum database has keys, but not for keys that nobody has written.
         "replica",
         /// A dump has the strings of one committed state, and no append-only file stays that lacks a write.
         "dump",
@@ -127,8 +128,8 @@ subjects! {
         /// problem of a member that it does not reach.
         "status",
         /// After the faults, and after the steps that the status advises, every node that has a majority or says that
-        /// it is ready serves reads and writes. Database 1 may wait for the only members that have a horizon, if they
-        /// stay down and the waiting node reports `catch_up_blocked`.
+        /// it is ready serves reads and writes. The quorum database may wait for the only members that have a horizon,
+        /// if they stay down and the waiting node reports `catch_up_blocked`.
         "service",
         /// After the faults, at most one member leads.
         "leaders",
@@ -152,7 +153,7 @@ subjects! {
         "drain",
         /// A write that was given up during a long freeze reaches no shard.
         "late",
-        /// A read of database 1 or 2 returns only what its consistency level allows.
+        /// A read of a weaker database returns only what its consistency level allows.
         "levels",
         /// A shard on older disks harms no key of another shard, and all slots are served again.
         "older disks",

@@ -1,4 +1,4 @@
-//! Checks that no value appears out of thin air in databases 1 and 2. The strong database has its own oracle.
+//! Checks that no value appears out of thin air in the weaker databases. The strong database has its own oracle.
 //!
 //! Each value that a client reads, or that a replica has at the end, was sent for that key earlier and was not refused.
 //! A value that was set with an expiry is stored with one, and is not read after it has expired by all clocks.
@@ -13,7 +13,7 @@ use crate::{
 
 const ORACLE: &str = "thin air";
 
-/// Checks databases 1 and 2.
+/// Checks the weaker databases.
 pub fn check(observed: &Observed) -> Result<(), Failure> {
     let parts = apart(&observed.history);
     let history: Vec<&Entry> = parts.iter().map(AsRef::as_ref).collect();

@@ -7,8 +7,8 @@
 //! lower than before, and whatever it removed in the meantime must have been covered by the watermark of some node. Its
 //! new writes may get versions below a tombstone that it has forgotten, and may take that tombstone's place.
 //!
-//! A horizon allows removals just as a watermark does. A node that is behind a horizon may also go back in database 1,
-//! from a version below the horizon that no majority had.
+//! A horizon allows removals just as a watermark does. A node that is behind a horizon may also go back in the quorum
+//! database, from a version below the horizon that no majority had.
 //!
 //! During the run the oracle inspects a replica (a *look*) when its digests have changed, but not after every turn.
 
@@ -186,7 +186,7 @@ impl VersionMonotonicity {
         self.removing[node].clear();
     }
 
-    /// Takes the database, key and version of each tombstone of databases 1 and 2 whose removal the last look found.
+    /// Takes the database, key and version of each tombstone of the weaker databases whose removal the last look found.
     pub fn take_removed(&mut self) -> Vec<(Db, Vec<u8>, u128)> {
         std::mem::take(&mut self.removed_now)
     }

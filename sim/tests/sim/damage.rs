@@ -70,7 +70,7 @@ fn a_damaged_member_that_restarts_does_not_vouch_for_its_short_log() {
     assert_eq!(failure(include_str!("regressions/restart_after_a_lost_merged_log.json")), None);
 }
 
-/// Database 1 gets its first key between the two merges.
+/// The quorum database gets its first key between the two merges.
 #[test]
 fn a_restart_right_after_a_merge_needs_no_operator() {
     assert_eq!(failure(include_str!("regressions/restart_after_a_merge.json")), None);
@@ -115,7 +115,7 @@ fn the_members_serve_after_an_operator_has_accepted_damaged_checkpoints() {
     }
 }
 
-/// The damage hits the first frame of node 0's checkpoint, and database 1 has keys.
+/// The damage hits the first frame of node 0's checkpoint, and the quorum database has keys.
 #[test]
 fn a_rescue_includes_a_member_that_has_lost_the_record_of_the_bootstrap() {
     assert_eq!(failure(include_str!("regressions/rescue_after_a_forgotten_bootstrap.json")), None);

@@ -95,15 +95,15 @@ named! {
         OutdatedClosed => "outdated_closed",
         /// A link was closed because nothing was received on it.
         PeerSilent => "peer_silent",
-        /// A write of database 1 got its version.
+        /// A write of the quorum database got its version.
         QuorumAssigned => "quorum_assigned",
-        /// A read in database 1 asks for a record that is missing here.
+        /// A read in the quorum database asks for a record that is missing here.
         QuorumFetched => "quorum_fetched",
-        /// The record that an operation in database 1 reads or writes has reached a majority.
+        /// The record that an operation in the quorum database reads or writes has reached a majority.
         QuorumLanded => "quorum_landed",
-        /// An operation in database 1 waits, because other operations transfer too many bytes.
+        /// An operation in the quorum database waits, because other operations transfer too many bytes.
         QuorumQueued => "quorum_queued",
-        /// A read in database 1 writes its record back to a member that had an older version.
+        /// A read in the quorum database writes its record back to a member that had an older version.
         QuorumWrittenBack => "quorum_written_back",
         /// A read waits until the last change of its key is durable.
         ReadHeld => "read_held",

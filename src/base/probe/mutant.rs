@@ -44,7 +44,7 @@ named! {
         OldTableOfOne => "old_table_of_one",
         /// A cluster is bootstrapped with a member that was restored from a backup, as if all members had its data.
         RestoredCountsAsNew => "restored_counts_as_new",
-        // Database 1.
+        // The quorum database.
         /// An operation of the quorum database asks one member fewer than a majority.
         QuorumReadOne => "quorum_read_one",
         /// A read of the quorum database is answered before a majority has the value that it returns.
@@ -320,7 +320,7 @@ named! {
         HostsWhenFull => "hosts_when_full",
         /// A write that is far larger than the free memory or disk space is kept.
         KeepsOversizedWrite => "keeps_oversized_write",
-        /// A node lets a write to database 1 or 2 use all free disk space, as if no other member were writing.
+        /// A node lets a write to a weaker database use all free disk space, as if no other member were writing.
         IgnoresOtherWriters => "ignores_other_writers",
         /// P1: a node accepts what fits its own memory, although another member has less.
         IgnoresSmallestMember => "ignores_smallest_member",
@@ -404,7 +404,7 @@ named! {
         DrainsTooLong => "drains_too_long",
         /// The other members confirm a CLIENT PAUSE, but hold no request.
         PausesAlone => "pauses_alone",
-        /// S8: a member whose log has lost the shard state serves database 2 as if there were no shards.
+        /// S8: a member whose log has lost the shard state serves the eventual database as if there were no shards.
         ForgetsShards => "forgets_shards",
         /// STRONGDATABASES is acknowledged although a member has not confirmed it.
         SwitchesWithoutAll => "switches_without_all",
@@ -654,13 +654,13 @@ named! {
         StartsWithOldUsers => "starts_with_old_users",
         /// S7: a SCRIPT FLUSH that reaches a node late removes a script that was loaded there after the flush.
         FlushesLaterLoad => "flushes_later_load",
-        /// S8: a member serves databases 1 and 2 for slots that are leaving.
+        /// S8: a member serves the weaker databases for slots that are leaving.
         ServesFrozen => "serves_frozen",
         /// S8: an empty node ignores its peers' report that there are shards.
         IgnoresShardsOfPeers => "ignores_shards_of_peers",
         /// S8: a cluster agrees to become a shard while one of its members is unreachable.
         JoinsWithoutMember => "joins_without_member",
-        /// S8: a cluster serves databases 1 and 2 until it has committed that it is a shard.
+        /// S8: a cluster serves the weaker databases until it has committed that it is a shard.
         WritesWhileJoining => "writes_while_joining",
         /// S8: a cluster gets slots although it accepted writes while it was agreeing to become a shard.
         JoinsWithKeys => "joins_with_keys",
@@ -674,7 +674,7 @@ named! {
         DoubtsEarly => "doubts_early",
         /// S10: a member reports its digest before it has durably recorded that the move is committed.
         ForgetsFrozen => "forgets_frozen",
-        /// S10: a member reports its digest while operations of database 1 are in progress.
+        /// S10: a member reports its digest while operations of the quorum database are in progress.
         TellsUndrained => "tells_undrained",
         /// S10: a member reports its digest before its peers have acknowledged its stream.
         TellsBeforeStreams => "tells_before_streams",

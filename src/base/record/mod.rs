@@ -14,8 +14,8 @@
 //!  7 or 15 version     u128
 //!  23 / 31 key, then value
 //! ```
-//! Integers are little-endian. Version and key are side by side because digests hash them together.
-//! In databases 1 and 2 an expired value leaves a tombstone with its version and its expiry.
+//! Integers are little-endian. Version and key are side by side because digests hash them together. In the weaker
+//! databases an expired value leaves a tombstone with its version and its expiry.
 
 use std::fmt;
 
@@ -28,11 +28,11 @@ pub use version::{Ballot, NodeId, Version, hlc_ms};
 
 /// The longest key, in bytes, because the size field has 16 bits. Redis allows 512 MiB, which nobody uses.
 pub const KEY_SIZE_MAX: usize = u16::MAX as usize;
-/// The longest value in databases 1 and 2, in bytes. Their records are sent and logged whole.
+/// The longest value in the weaker databases, in bytes. Their records are sent and logged whole.
 pub const VALUE_SIZE_MAX: usize = 16 * 1024 * 1024;
 /// The longest string or element in the strong databases, in bytes, as in Redis.
 pub const STRONG_VALUE_SIZE_MAX: usize = 512 * 1024 * 1024;
-/// The longest encoded record of databases 1 and 2, in bytes.
+/// The longest encoded record of the weaker databases, in bytes.
 pub const RECORD_SIZE_MAX: usize = HEAD_SIZE + EXPIRY_SIZE + KEY_SIZE_MAX + VALUE_SIZE_MAX;
 
 const HEAD_SIZE: usize = 23;
@@ -55,7 +55,8 @@ impl Db {
     pub const QUORUM: Self = Self(1);
     pub const EVENTUAL: Self = Self(2);
     pub const ALL: [Self; Self::COUNT] = [Self::STRONG, Self::QUORUM, Self::EVENTUAL];
-    /// The internal database of the cluster's users. Clients can't select it. Its consistency is that of database 2.
+    /// The internal database of the cluster's users. Clients can't select it. Its consistency is that of the eventual
+    /// database.
     pub const USERS: Self = Self(3);
     pub const STORED_COUNT: usize = 4;
     /// Clients select the levels by numbers above this one, which nobody gives by accident.

@@ -60,9 +60,9 @@ pub const fn hlc_ms(hlc: u64) -> u64 {
 
 /// Orders the records of a key. Zero is none, and older than any other.
 ///
-/// In databases 1 and 2, from the highest bit: hybrid logical clock (48 bits of milliseconds, 16 of
-/// counter), node (16), incarnation (its lowest 48 bits). The clock is that of Kulkarni et al.,
-/// "Logical Physical Clocks", 2014, in one integer.
+/// In the weaker databases, from the highest bit: hybrid logical clock (48 bits of milliseconds, 16 of counter), node
+/// (16), incarnation (its lowest 48 bits). The clock is that of Kulkarni et al., "Logical Physical Clocks", 2014, in
+/// one integer.
 ///
 /// In the strong databases: a base plus the leader's term (64), and a sequence number (64). A release
 /// before Raft has a ballot in the high half.
@@ -77,7 +77,7 @@ impl Version {
     /// Selects the lowest 48 bits of an incarnation.
     const TAG_MASK: u64 = (1 << 48) - 1;
 
-    /// The version that `node` assigns at `hlc` in databases 1 and 2.
+    /// The version that `node` assigns at `hlc` in the weaker databases.
     pub const fn at(hlc: u64, node: NodeId, incarnation: u64) -> Self {
         let low = (node.0 as u64) << 48 | (incarnation & Self::TAG_MASK);
         Self((hlc as u128) << 64 | low as u128)
@@ -103,12 +103,12 @@ impl Version {
         Self((ballot.0 as u128) << 64 | seq as u128)
     }
 
-    /// Returns the hybrid logical clock. Meaningful only for versions of databases 1 and 2.
+    /// Returns the hybrid logical clock. Meaningful only for versions of the weaker databases.
     pub const fn hlc(self) -> u64 {
         (self.0 >> 64) as u64
     }
 
-    /// Returns the node that assigned the version. Meaningful only for versions of databases 1 and 2.
+    /// Returns the node that assigned the version. Meaningful only for versions of the weaker databases.
     pub const fn node(self) -> NodeId {
         NodeId((self.0 >> 48) as u16)
     }

@@ -1,5 +1,6 @@
-//! Which shard owns the keys of databases 1 and 2. These keys follow the same target assignment as those of the strong
-//! databases, but move separately: their moves need every member of both shards, and must not hold up the other moves.
+//! Which shard owns the keys of the weaker databases. These keys follow the same target assignment as those of the
+//! strong databases, but move separately: their moves need every member of both shards, and must not hold up the other
+//! moves.
 
 use super::{
     owners::{Owner, Owners, ShardId},
@@ -7,7 +8,7 @@ use super::{
 };
 use crate::record::fields::{Body, Fields};
 
-/// What the log of one shard records about the slots of databases 1 and 2.
+/// What the log of one shard records about the slots of the weaker databases.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Levels {
     /// The owner of each slot. This is certain for the shard's own slots. For the others it only records to whom the

@@ -8,7 +8,7 @@
 //! | `owners` | the owner and the epoch of each slot |
 //! | `assignment` | the list of shards, and the target assignment of slots to shards |
 //! | `catalog` | the users of the whole cluster |
-//! | `levels` | which shard owns the keys of databases 1 and 2 |
+//! | `levels` | which shard owns the keys of the weaker databases |
 //! | `shard_state` | the shard state: everything that the log of one shard records about sharding |
 
 mod assignment;

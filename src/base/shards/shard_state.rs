@@ -27,7 +27,7 @@ pub struct Holding {
     /// shard has given them.
     pub owners: Owners,
     pub released: Option<Release>,
-    /// The slot owners for databases 1 and 2. The other fields are about the strong databases.
+    /// The slot owners for the weaker databases. The other fields are about the strong databases.
     pub levels: Levels,
 }
 
@@ -111,8 +111,8 @@ impl ShardState {
         self.assignment.get(self.me).is_some_and(|own| own.phase == Phase::Joining)
     }
 
-    /// Whether this shard was never given slots, and none can be on their way. All its keys in databases 1 and 2 were
-    /// then written by its own clients.
+    /// Whether this shard was never given slots, and none can be on their way. All its keys in the weaker databases
+    /// were then written by its own clients.
     #[must_use]
     pub fn is_unused(&self) -> bool {
         self.assignment.get(self.me).is_none_or(|own| own.phase == Phase::Joining)

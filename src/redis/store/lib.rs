@@ -1,6 +1,6 @@
 //! The tables in memory. [`strong`] has those of the strong databases, [`sequence`] the elements of collections, and
-//! `leaderless` the [`Store`] of databases 1 and 2. [`Databases`] counts over all databases. [`spill`] is the scratch
-//! file, to which the strong databases move cold values.
+//! `leaderless` the [`Store`] of the weaker databases. [`Databases`] counts over all databases. [`spill`] is the
+//! scratch file, to which the strong databases move cold values.
 
 mod arena;
 mod cursor;

@@ -30,7 +30,7 @@ pub(crate) struct Bootstrap {
     /// What this node may have lost. A lost tail of the log can't have contained the bootstrap, which is synced at
     /// once.
     loss: Loss,
-    /// Whether this node has data of databases 0 or 1 from before the bootstrap.
+    /// Whether this node has data of the strong and quorum databases from before the bootstrap.
     is_restored: bool,
     /// The encoded ids of all members' data directories, as this node last learned them.
     directory_ids: Vec<u8>,

@@ -280,8 +280,9 @@ impl Cluster {
     /// Ends a recovery if the members that have completed a repair pass to this node are enough. The caller must have
     /// checked [`Cluster::is_recovery_answered`], and that the rest of this node's data is complete.
     pub fn maybe_rejoin(&mut self, repaired_by: Votes, batch: Batch) {
-        // The sources must include a member of every majority that may have acknowledged a write of database 1. Each
-        // source must have been voting, and must have known that this node's earlier acknowledgements are void.
+        // The sources must include a member of every majority that may have acknowledged a write of the quorum
+        // database. Each source must have been voting, and must have known that this node's earlier acknowledgements
+        // are void.
         let sources = self
             .peers
             .those(|peer| peer.voted_at_hello)
@@ -300,8 +301,8 @@ impl Cluster {
         self.log_directories(directory_ids, Event::Admitted(batch));
     }
 
-    /// Advances a disaster recovery start. The first member also begins one if it is needed. Returns `Some` once
-    /// databases 1 and 2 are merged, with whether the merge is the cluster's bootstrap. [`Cluster::handle_merged`] must
+    /// Advances a disaster recovery start. The first member also begins one if it is needed. Returns `Some` once the
+    /// weaker databases are merged, with whether the merge is the cluster's bootstrap. [`Cluster::handle_merged`] must
     /// then follow. `repaired_by` are the members that have completed a repair pass to this node.
     pub fn run_disaster_start(
         &mut self,

@@ -2,9 +2,9 @@
 //! (`docs/internals/recovery.md#recovery-from-data-loss`).
 //!
 //! A recovering node sends a request to the voting members. Each first logs that the node's earlier incarnations have
-//! ended, and tells all its peers. Acknowledgements from those incarnations then count for no open write of database 1.
-//! The node votes again once the members that have answered and sent it their records overlap every majority, and Raft
-//! has caught up. If too many members have lost data for that, see [`crate::disaster`].
+//! ended, and tells all its peers. Acknowledgements from those incarnations then count for no open write of the quorum
+//! database. The node votes again once the members that have answered and sent it their records overlap every majority,
+//! and Raft has caught up. If too many members have lost data for that, see [`crate::disaster`].
 
 use std::collections::BTreeMap;
 

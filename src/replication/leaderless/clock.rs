@@ -6,9 +6,9 @@
 //! it.
 //!
 //! A clock is right if a majority agrees with it. A node whose clock is wrong uses the majority's time, or the last
-//! majority time that it knows. If that lasts, it avoids leading the strong databases and refuses writes in databases 1
-//! and 2. If no majority agrees on a time, the clock that has jumped is wrong. Among clocks that were never confirmed,
-//! the one that is ahead is wrong, since a value that expires too early is lost.
+//! majority time that it knows. If that lasts, it avoids leading the strong databases and refuses writes in the weaker
+//! databases. If no majority agrees on a time, the clock that has jumped is wrong. Among clocks that were never
+//! confirmed, the one that is ahead is wrong, since a value that expires too early is lost.
 //!
 //! A clock counts as wrong only at a minute's distance, but far less is enough to free a lock early. So among the clocks
 //! that are right, a node uses the median's time if its own is more than a second away. That has no other consequence.
@@ -232,7 +232,7 @@ impl Clock {
         format!("{} s {way} the clocks of other members", ahead_ms.unsigned_abs() / 1000)
     }
 
-    /// Returns the error for writes in databases 1 and 2 while the local clock is wrong.
+    /// Returns the error for writes in the weaker databases while the local clock is wrong.
     pub(crate) fn refusal(&self) -> Option<Answer<'static>> {
         let refusal = || format!("ERR the clock of this node is {}; nothing written", self.error());
         self.wrong.then(|| Answer::Error(refusal().into()))

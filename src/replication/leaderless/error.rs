@@ -12,7 +12,8 @@ pub enum Refused {
     Malformed(RecordError),
     /// The record belongs to database 0, whose writes go through the Raft log.
     Strong,
-    /// The record is an old write of database 1, which a horizon that is being agreed on or caught up with may reject.
+    /// The record is an old write of the quorum database, which a horizon that is being agreed on or caught up with may
+    /// reject.
     Contests,
 }
 
@@ -42,7 +43,7 @@ impl fmt::Display for PeerError {
             Self::Refused(Refused::Ahead) => "a version is later than any clock shows",
             Self::Refused(Refused::Strong) => "its stream has a record of database 0",
             Self::Refused(Refused::Contests) => {
-                "its stream has an old write of database 1, which only a repair pass may bring"
+                "its stream has an old write to the quorum level, which only a repair pass may bring"
             }
             Self::Unexpected => "a message was malformed or out of place",
         })

@@ -1,4 +1,4 @@
-//! Databases 1 and 2, which any member serves without a leader. Each key holds one record, and the record with the
+//! The weaker databases, which any member serves without a leader. Each key holds one record, and the record with the
 //! higher version wins. The users of a cluster are stored in the same way.
 //!
 //! This crate knows nothing of connections, commands or Raft, and does no I/O. The node tells it which peers it is
@@ -8,7 +8,7 @@
 //! | type | owns |
 //! |---|---|
 //! | [`Replica`] | this node's records, the versions that it assigns, and a [`Stream`] for each peer |
-//! | [`Quorum`] | the operations of database 1 that wait for a majority |
+//! | [`Quorum`] | the operations of the quorum database that wait for a majority |
 //! | [`GarbageCollector`] | the removal of tombstones, and the agreement with the peers that it needs |
 //! | [`Clock`] | whether this node's wall clock agrees with those of its peers |
 //!

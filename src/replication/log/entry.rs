@@ -120,7 +120,7 @@ pub enum Entry<'a> {
         hlc: u64,
         /// A higher horizon that this replica must catch up with, or 0.
         awaited: u64,
-        /// The horizon that enough members must have before this replica takes part in database 1, or 0.
+        /// The horizon that enough members must have before this replica takes part in the quorum database, or 0.
         needed: u64,
         /// The highest horizon proposed in the rounds whose outcome is not known, or 0.
         prepared: u64,
@@ -157,7 +157,8 @@ pub enum Entry<'a> {
         /// A bit for each slot, in at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
     },
-    /// Database 1 has records. Each frame with Raft records repeats this, in case damage hits all of the others.
+    /// The quorum database has records. Each frame with Raft records repeats this, in case damage hits all of the
+    /// others.
     QuorumKeys,
     Record(Record<'a>),
     /// A part of the Raft log or of a snapshot of the strong databases. The crate `node` defines its format.

@@ -1,9 +1,9 @@
 //! Detects that a member's heartbeats are queued behind other data (`docs/internals/peer-connections.md#busy-nodes`).
 //!
-//! Raft shares a link with the records of databases 1 and 2, and a slow link may spend longer than the election timeout
-//! on those records. Their bytes then count as a sign of life. They can't always count, because a member that has
-//! stopped leading keeps sending records. A member's pings wait in the same queue as its Raft messages, so pings that
-//! arrive without Raft messages distinguish the two cases.
+//! Raft shares a link with the records of the weaker databases, and a slow link may spend longer than the election
+//! timeout on those records. Their bytes then count as a sign of life. They can't always count, because a member that
+//! has stopped leading keeps sending records. A member's pings wait in the same queue as its Raft messages, so pings
+//! that arrive without Raft messages distinguish the two cases.
 
 use crate::wire::Frame;
 use base::time::{Instant, Millis};

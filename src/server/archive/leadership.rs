@@ -37,7 +37,7 @@ pub struct View {
     begun: u64,
     /// The newest proof in `term`.
     pub(crate) proof: Option<Proof>,
-    /// Whether database 1 or 2 is in use. Their records are not in the Raft log, so members can differ.
+    /// Whether a weaker database is in use. Their records are not in the Raft log, so members can differ.
     pub(crate) has_weak_records: bool,
     /// The value of `keep-archive`.
     pub keep: Millis,

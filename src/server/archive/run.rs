@@ -163,7 +163,7 @@ impl<F> Run<F> {
     pub(crate) fn wants_checkpoint(&self, view: &View) -> bool {
         let generation = self.manifest.generation();
         let size = generation[0].checkpoint.map_or(0, |checkpoint| checkpoint.parts.bytes);
-        // The last leader may have lacked records of databases 1 and 2 that this one got long ago.
+        // The last leader may have lacked records of the weaker databases that this one got long ago.
         let is_needed = (view.has_weak_records || self.may_lack_records)
             && generation[0].run != self.id
             || log_of(generation).objects * REQUEST_BYTES >= self.log_size_max(size);

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// A new leader reads at least what it has logged since this long before the end of the archive. That covers the
-/// records of databases 1 and 2 that had not reached the old leader, and the difference between their clocks.
+/// records of the weaker databases that had not reached the old leader, and the difference between their clocks.
 const OVERLAP_MS: u64 = 3000;
 /// The buffer is used again, because fresh memory costs more than the copy into it. It is kept up to this size.
 const BUFFER_SIZE_MAX: usize = 16 * 1024 * 1024;

@@ -5,9 +5,10 @@
 //! parts of a backup file.
 //!
 //! [`ClusterCopy`] copies the other databases, including every write that was acknowledged before the copy began. The
-//! nodes return their records in replies to RECORDS. Any majority has every acknowledged write of database 1, and of
-//! database 0 in a release before Raft. A write of database 2 may be on a single node. So the records of a voting
-//! majority, or of all nodes for database 2, are merged, and the highest version of each key wins.
+//! nodes return their records in replies to RECORDS. Any majority has every acknowledged write of the quorum database,
+//! and of database 0 in a release before Raft. A write of the eventual database may be on a single node. So the records
+//! of a voting majority, or of all nodes for the eventual database, are merged, and the highest version of each key
+//! wins.
 //!
 //! A tombstone is removed once all nodes have it. So a node that is queried late may have no trace of a key that an
 //! earlier node still returned. By then the earlier node has dropped the key too. So the slots in which the replicas

@@ -29,7 +29,7 @@ pub(crate) struct Damage {
     pub(crate) awaits_log: bool,
     /// Whether the start has replayed a gap, and the node has not served since.
     pub(crate) has_gap: bool,
-    /// Whether database 1 had records after a gap. The damage may have hit all of them.
+    /// Whether the quorum database had records after a gap. The damage may have hit all of them.
     pub(crate) may_lack_quorum_keys: bool,
 }
 
@@ -157,7 +157,7 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
             since(time_ms)
         ),
         Merged::OnlyLog => {
-            "the strong databases are complete, but the damage may have hit all copies of a write to database 1".into()
+            "databases 0 to 15 are complete, but the damage may have hit all copies of a write to the quorum level".into()
         }
     };
     Logs::Incomplete(Missing { text, last_kept })

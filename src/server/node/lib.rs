@@ -20,7 +20,7 @@
 //! | `replicas` | the Redis replicas that follow this node, and their stream of commands |
 //! | the crate [`net`], `peers` | the links between members, and what each member has reported on them |
 //! | the crate [`strong`] | the strong databases, on Raft |
-//! | the crate [`leaderless`] | databases 1 and 2, the tables of all databases, and the batches of the log |
+//! | the crate [`leaderless`] | the weaker databases, the tables of all databases, and the batches of the log |
 //! | the crate [`cluster`] | the members, the identity of the cluster, and whether this node votes |
 //! | `checkpoint` | the checkpoint that is queued or in progress |
 //! | `damage` | the damage that was found in the files, and whether a checkpoint must replace them |

@@ -78,7 +78,7 @@ pub struct Node {
     pub(crate) cluster_port: Option<Box<ClusterPort>>,
     pub(crate) sentinel: Option<Box<Sentinel>>,
     pub(crate) shards: Option<Box<Shards>>,
-    /// The state of databases 1 and 2 with several shards. Present whenever `shards` is.
+    /// The state of the weaker databases with several shards. Present whenever `shards` is.
     pub(crate) levels: Option<Box<Levels>>,
     pub(crate) standby: Standby,
     pub(crate) stopping: Stopping,
@@ -369,7 +369,7 @@ impl Node {
         self.stopping.stops
     }
 
-    /// Returns the records of databases 1 and 2. Its counts leave out the strong databases: see [`Node::databases`].
+    /// Returns the records of the weaker databases. Its counts leave out the strong databases: see [`Node::databases`].
     #[must_use]
     pub const fn store(&self) -> &Store {
         &self.replica.store
@@ -494,8 +494,8 @@ impl Node {
         self.replica.streams().map(|stream| stream.outbox().len()).max().unwrap_or(0)
     }
 
-    /// Returns the number of operations in progress, and the bytes that they hold. Covers the strong databases,
-    /// database 1, and relayed operations.
+    /// Returns the number of operations in progress, and the bytes that they hold. Covers the strong databases, the
+    /// quorum database, and relayed operations.
     #[must_use]
     pub fn under_way(&self) -> (usize, usize) {
         let strong = (self.strong.sessions.busy(), self.strong.sessions.size());

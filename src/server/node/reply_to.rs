@@ -1,4 +1,4 @@
-//! The recipient of the result of an operation of database 1 or 2.
+//! The recipient of the result of an operation of a weaker database.
 
 use crate::LinkId;
 use base::time::Instant;
@@ -9,7 +9,8 @@ use strong::Ticket;
 pub(crate) enum ReplyTo {
     /// A client of this node. `ticket` is the position among its replies.
     Client { link: LinkId, ticket: Ticket },
-    /// An eviction that frees `size` bytes in database 1. If `volatile`, it deletes only a value with an expiry.
+    /// An eviction that frees `size` bytes in the quorum database. If `volatile`, it deletes only a value with an
+    /// expiry.
     Eviction { size: u32, volatile: bool },
     /// A task that this node [hosts](crate::shards::levels). Its write must not be assigned a version at or after
     /// `until`.

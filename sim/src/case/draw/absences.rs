@@ -46,8 +46,8 @@ pub(super) fn add(seed: u64, config: &mut Config, faults: &mut Vec<Fault>) -> bo
     true
 }
 
-/// Cuts off the last node while it has an unsent write of database 1. When that node returns, the coordinator is gone
-/// and has not announced the outcome of its round.
+/// Cuts off the last node while it has an unsent write of the quorum database. When that node returns, the coordinator
+/// is gone and has not announced the outcome of its round.
 fn lose_the_coordinator(schedule: &mut Schedule<'_>) {
     let (last, silence_ms) = (schedule.config.nodes - 1, schedule.config.timing.silence.0);
     let when = schedule.on(last, &[Hook::QuorumAssigned], &[1, 2, 3]);

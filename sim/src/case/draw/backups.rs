@@ -22,7 +22,7 @@ pub(super) fn add(seed: u64, config: &mut Config, workload: &mut Workload, fault
             chance.between(config.start_ms, config.span_ms)
         };
         let databases = chance.pick(&[&[0][..], &[1], &[0, 1], &[2], &[0, 1, 2]]).to_vec();
-        // The simulated copy of databases 1 and 2 takes every host for a member.
+        // The simulated copy of the weaker databases takes every host for a member.
         let databases = if config.founders.is_some() { vec![0] } else { databases };
         let (client, node) = (config.clients, chance.below(config.nodes as u64) as usize);
         let ops = vec![Op::Backup { databases }];

@@ -6,7 +6,7 @@ use crate::{
 };
 
 const PERCENT: u64 = 6;
-/// In this many of those cases no client uses database 1, whose keys make the cluster wait for an operator.
+/// In this many of those cases no client uses the quorum database, whose keys make the cluster wait for an operator.
 const WITHOUT_QUORUM_PERCENT: u64 = 70;
 /// If the files of all members are damaged, this many cases have frequent checkpoints of many frames.
 const SMALL_FRAMES_PERCENT: u64 = 60;

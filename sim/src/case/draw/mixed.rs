@@ -13,11 +13,11 @@ const VALUE_SIZE_MAX: usize = 30_000;
 
 /// How often requests are replaced, in percent.
 pub(super) struct Mixed {
-    /// Percentage of SETs that get an expiry, in databases 1 and 2.
+    /// Percentage of SETs that get an expiry, in the weaker databases.
     terms_percent: u64,
     /// Percentage of GETs that become PEXPIRE, GETEX or PERSIST, in database 0 if values expire there.
     again_percent: u64,
-    /// Percentage of requests that get a second key, in databases 1 and 2.
+    /// Percentage of requests that get a second key, in the weaker databases.
     several_percent: u64,
     /// Percentage of MGETs that become MSET, in database 0.
     msets_percent: u64,
@@ -33,7 +33,7 @@ pub(super) struct Mixed {
     ttls_percent: u64,
     /// Percentage of requests that become a MULTI/EXEC of independent requests.
     ordered_percent: u64,
-    /// Percentage of GETs that become KEYS, in databases 1 and 2.
+    /// Percentage of GETs that become KEYS, in the weaker databases.
     searches_percent: u64,
     /// Slots per database.
     slots: u32,
@@ -140,7 +140,7 @@ impl Mixed {
         Op::Transact { watched, parts, script: false }
     }
 
-    /// Returns `op`, a request on database 1 or 2, or its replacement, which may also use the key `other`.
+    /// Returns `op`, a request on a weaker database, or its replacement, which may also use the key `other`.
     pub(super) fn others(&self, chance: &mut Chance, op: Op, other: String) -> Op {
         let several = chance.percent(self.several_percent)
             && op.key().is_some_and(|key| key != other)

@@ -66,7 +66,7 @@ fn crowd(chance: &mut Chance, case: &mut Case, oversized: Oversized) -> Oversize
     Oversized { resource: Resource::Process, room, bursts, small_member, ..oversized }
 }
 
-/// Returns writes to databases 1 and 2 at every node. A disk has room for those of one node, but not for all.
+/// Returns writes to the weaker databases at every node. A disk has room for those of one node, but not for all.
 fn bursts_that_fit_alone(chance: &mut Chance, nodes: usize, room: u64) -> Vec<Burst> {
     let grouping = chance.pick(&[Grouping::Pipeline, Grouping::Transaction]);
     let count = chance.pick(&[1, 1, 1, 4, 20]);

@@ -98,7 +98,8 @@ impl World<'_> {
         )))
     }
 
-    /// Checks that a majority of the new voters has the values that a leaving member has written in database 2 (M7).
+    /// Checks that a majority of the new voters has the values that a leaving member has written in the eventual
+    /// database (M7).
     fn check_handed_over(
         &self,
         before: &Configuration,

@@ -1,5 +1,5 @@
-//! `LevelClient` is the only client of database 1, or of database 2. It has at most one connection for each key, to any
-//! node, so it knows which values each key may hold.
+//! `LevelClient` is the only client of the quorum database, or of the eventual database. It has at most one connection
+//! for each key, to any node, so it knows which values each key may hold.
 
 use super::{
     clients::Context,
@@ -43,7 +43,7 @@ struct Session {
     keys: Range<usize>,
     tasks: VecDeque<Task>,
     start: u64,
-    /// Whether the node is not a voter and may lack data. If there is only one shard, it serves database 2
+    /// Whether the node is not a voter and may lack data. If there is only one shard, it serves the eventual database
     /// nevertheless.
     is_at_learner: bool,
     /// Whether the node knew of no other shard when the requests were sent.
@@ -314,8 +314,8 @@ impl<'a> LevelClient<'a> {
         }
     }
 
-    /// If all members have the same record of `key` in database 2, checks that they may agree on it. The key must have
-    /// no pending requests.
+    /// If all members have the same record of `key` in the eventual database, checks that they may agree on it. The key
+    /// must have no pending requests.
     fn compare_members(&mut self, world: &World<'_>, key: usize) -> Result<(), Failure> {
         let firsts = (0..world.hosts.len()).step_by(self.setup.shards.size);
         let mut firsts = firsts.filter(|_| self.db == Db::EVENTUAL);
@@ -346,8 +346,8 @@ fn is_sharded(world: &World<'_>, node: usize) -> bool {
     world.node(node).and_then(Node::shard_state).is_some_and(ShardState::is_sharded)
 }
 
-/// Returns the record of `key` in database 2, if the cluster whose first node is `first` serves the key and all its
-/// members have the same record on disk. The inner option is `None` if none of them has a record.
+/// Returns the record of `key` in the eventual database, if the cluster whose first node is `first` serves the key and
+/// all its members have the same record on disk. The inner option is `None` if none of them has a record.
 fn agreed<'w>(world: &'w World<'_>, first: usize, key: &[u8]) -> Option<Option<Record<'w>>> {
     let copy = |number: usize| {
         let node = world.node(number)?;

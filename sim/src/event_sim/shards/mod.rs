@@ -21,8 +21,8 @@
 //! | `history` | what those clients saw, and its oracles |
 //! | `redirects` | the slot maps of clients in cluster mode, and the oracles for `MOVED` |
 //! | `scans` | the client that lists keys |
-//! | `levels` | the client of database 1 or 2 |
-//! | `register` | the values that one key of database 1 or 2 may hold |
+//! | `levels` | the client of a weaker database |
+//! | `register` | the values that one key of a weaker database may hold |
 //! | `late_writes` | the clients that give up at a frozen node |
 //! | `users` | the client that creates users and loads scripts |
 //! | `functions` | the client that loads and calls functions |

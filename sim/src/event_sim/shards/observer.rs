@@ -65,7 +65,8 @@ pub(super) struct Observer {
     slots: u32,
     nodes: Vec<Seen>,
     claims: BTreeMap<ShardId, Vec<Claim>>,
-    /// For each slot, the owner of its keys in databases 1 and 2 with the highest epoch that any shard has committed.
+    /// For each slot, the owner of its keys in the weaker databases with the highest epoch that any shard has
+    /// committed.
     level_owners: Vec<Owner>,
     /// All committed assignments, by number.
     plans: BTreeMap<u64, TargetAssignment>,
@@ -231,7 +232,7 @@ impl Observer {
         let Owner { shard, epoch } = self.level_owners[slot as usize];
         if self.is_removed(shard) {
             let detail = format!(
-                "shard {shard} is removed, and owns slot {slot} of databases 1 and 2 in epoch {epoch}"
+                "shard {shard} is removed, and owns slot {slot} of the levels in epoch {epoch}"
             );
             return Err(Failure::new(Kind::Safety, "owners", &detail));
         }
@@ -293,10 +294,10 @@ impl Observer {
                     if holding.levels.moving.is_some()
                         || holding.levels.served(*me) != assignment.targets.slots_of(*me) =>
                 {
-                    format!("not its share of databases 1 and 2: {:?}", holding.levels)
+                    format!("not its share of the levels: {:?}", holding.levels)
                 }
                 Some(own) if has_foreign_value(node, own) => {
-                    "keys of database 1 or 2 that are not its own".to_owned()
+                    "keys at a level that are not its own".to_owned()
                 }
                 _ if assignment.has_several()
                     && !node.members().addresses().eq(&listed.members) =>
@@ -331,7 +332,7 @@ fn change(
     }
 }
 
-/// Returns the first slot of the move of databases 1 and 2 that is in progress, if any.
+/// Returns the first slot of the move of the weaker databases that is in progress, if any.
 fn moving(shard_state: Option<&ShardState>) -> Option<u32> {
     Some(shard_state?.holding.levels.moving.as_ref()?.slots.start)
 }

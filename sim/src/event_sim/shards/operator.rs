@@ -128,7 +128,7 @@ impl<'a> Operator<'a> {
     ) -> Result<(), Failure> {
         if let Some(mut connection) = self.reporter.take_if(|_| self.reports_at <= world.now_us()) {
             connection.leave(world);
-            // A move of databases 1 and 2 waits for a member that a fault has hit, or that is joining.
+            // A move of the weaker databases waits for a member that a fault has hit, or that is joining.
             let may_lack_members = self.setup.shards.severity != Severity::Healthy
                 || self.setup.shards.replacements > 0;
             let is_excused = |text: &str| {

@@ -1,9 +1,9 @@
-//! The values that one key of database 1 or 2 may hold, given the writes of its only client.
+//! The values that one key of a weaker database may hold, given the writes of its only client.
 //!
-//! In database 1 an acknowledged write replaces all earlier ones except those in doubt. In database 2 a read may return
-//! any write since the members last *agreed*, which means that they all had the same record of the key on disk. The
-//! next write that they agree on must be one that no other write has replaced. A write replaces the one that they had
-//! agreed on, and the earlier writes of its connection.
+//! In the quorum database an acknowledged write replaces all earlier ones except those in doubt. In the eventual
+//! database a read may return any write since the members last *agreed*, which means that they all had the same record
+//! of the key on disk. The next write that they agree on must be one that no other write has replaced. A write replaces
+//! the one that they had agreed on, and the earlier writes of its connection.
 
 /// A SET or a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,13 +78,13 @@ impl Register {
         self.values.push((value, Status::InDoubt));
     }
 
-    /// Adds an acknowledged write of database 1, which a majority has.
+    /// Adds an acknowledged write of the quorum database, which a majority has.
     pub(super) fn add_of_quorum(&mut self, value: Value) {
         self.values.retain(|(_, status)| *status == Status::InDoubt);
         self.values.push((value, Status::Agreed));
     }
 
-    /// Adds an acknowledged write of database 2, which perhaps only one member has.
+    /// Adds an acknowledged write of the eventual database, which perhaps only one member has.
     pub(super) fn add_eventual(&mut self, value: Value, connection: u64) {
         let own = Status::Acknowledged(connection);
         for (_, status) in &mut self.values {

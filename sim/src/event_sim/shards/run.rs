@@ -524,7 +524,7 @@ impl Run<'_> {
         report.coverage.answered = self.clients.answered;
         let is_of_member = self.rolled_back.map(|it| it == OlderDisks::OfMember);
         let counts = [
-            ("agreements in database 2", self.levels[1].agreed),
+            ("agreements at the eventual level", self.levels[1].agreed),
             ("calls of functions", self.functions.checked),
             ("checks of users and scripts", self.users.checked),
             ("events of evictions", self.pubsub.keyspace.evictions),
@@ -536,8 +536,8 @@ impl Run<'_> {
             ("messages", self.pubsub.subscribers.messages),
             ("moves of slots", self.observer.moves),
             ("redirects", self.clients.redirected),
-            ("replies in database 1", self.levels[0].answered),
-            ("replies in database 2", self.levels[1].answered),
+            ("replies at the quorum level", self.levels[0].answered),
+            ("replies at the eventual level", self.levels[1].answered),
             ("replies to WAIT", self.waits.checked),
             ("rollbacks of a member", u64::from(is_of_member == Some(true))),
             ("rollbacks of a shard", u64::from(is_of_member == Some(false))),

@@ -41,8 +41,8 @@ pub(super) fn end_of_term(entry: &Entry, term: Term, skew_us: u64) -> Option<Ope
     Some(Operation { start, end, op: StringsOp::Expire(name), outcome: None, client: None })
 }
 
-/// Returns the operation for a read or DEL in database 1 that found no value under `key`, or `None` for any other
-/// entry. That result depends on the clock of the entry's node.
+/// Returns the operation for a read or DEL in the quorum database that found no value under `key`, or `None` for any
+/// other entry. That result depends on the clock of the entry's node.
 pub(super) fn by_own_clock(key: &str, entry: &Entry) -> Option<Operation<Strings>> {
     let nothing = match (&entry.op, &entry.outcome) {
         (Op::Get { .. }, Outcome::Missing) => true,

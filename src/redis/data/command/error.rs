@@ -45,7 +45,7 @@ pub enum CommandError<'a> {
     KeySize {
         size: usize,
     },
-    /// A command that reads before it writes, in database 1 or 2. `name` is in capital letters.
+    /// A command that reads before it writes, in a weaker database. `name` is in capital letters.
     NeedsStrong {
         name: &'static str,
     },
@@ -57,7 +57,7 @@ pub enum CommandError<'a> {
     },
     /// An unknown option of SET, or options that exclude each other.
     SetSyntax,
-    /// A command on a type that databases 1 and 2 don't have.
+    /// A command on a type that the weaker databases don't have.
     StringsOnly,
     /// A subcommand with too many arguments or an invalid option. Unlike `Arity`, Redis detects this only when it
     /// executes the request, not when MULTI queues it.
@@ -84,7 +84,7 @@ pub enum CommandError<'a> {
         size: usize,
         limit: usize,
     },
-    /// A value exceeds the limit of databases 1 and 2, which no setting raises.
+    /// A value exceeds the limit of the weaker databases, which no setting raises.
     WeakValueSize {
         size: usize,
     },

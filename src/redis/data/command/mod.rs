@@ -1,6 +1,6 @@
 //! Commands: the [`table`] that describes all of them, and the functions that run those on keys.
 //!
-//! A command on keys is executed by its function in `run` or `types`. In databases 1 and 2 that function performs
+//! A command on keys is executed by its function in `run` or `types`. In the weaker databases that function performs
 //! operations on single keys ([`op`]). The server commands, which concern a connection or the node, have their
 //! functions in the node.
 

@@ -50,7 +50,7 @@ pub struct Spec {
     pub usage: &'static str,
     pub summary: &'static str,
     pub run: Run,
-    /// Whether databases 1 and 2 run the command too, in those of its forms that don't read before they write.
+    /// Whether the weaker databases run the command too, in those of its forms that don't read before they write.
     pub is_leaderless: bool,
     /// Whether the command can change a key, publish a message, or change the shards or the following state.
     pub may_write: bool,
@@ -598,7 +598,7 @@ impl Spec {
 /// - name, arity, group; its keys as first, last, step and access ([`Keys`]); flags and categories
 ///   of Redis;
 /// - usage and summary;
-/// - `leaderless` if databases 1 and 2 run it too, and after `=>` how it is run. A server command has no such line.
+/// - `leaderless` if the weaker databases run it too, and after `=>` how it is run. A server command has no such line.
 macro_rules! specs {
     ($(
         $name:literal $arity:literal $group:ident

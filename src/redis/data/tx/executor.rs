@@ -1,4 +1,4 @@
-//! Runs the functions of commands on database 1 or 2.
+//! Runs the functions of commands on a weaker database.
 //!
 //! These databases have no atomic requests. A command uses them through [operations](crate::command::op), each of which
 //! reads, sets or deletes one key. Any other access to a key means that the command reads before it writes, and needs a
@@ -28,7 +28,7 @@ const FUNCTION_NEEDS_STRONG: &str =
     crate::use_strong!("ERR a transaction with FUNCTION needs a strong database; ");
 const NOT_IN_TRANSACTION: &str = "ERR Command not allowed inside a transaction";
 
-/// Runs commands on database 1 or 2.
+/// Runs commands on a weaker database.
 #[derive(Clone, Debug, Default)]
 pub struct RecordExecutor {
     /// The strong tables and the random numbers that each [`Tx`] needs. No command of these databases uses them, so

@@ -1,13 +1,13 @@
 //! Runs commands on keys.
 //!
 //! A command is one function that takes a [`Tx`], its arguments and a reply. A single request, a step of a transaction
-//! and `redis.call` all call that function. So does [`RecordExecutor`], for databases 1 and 2. The other modules are
+//! and `redis.call` all call that function. So does [`RecordExecutor`], for the weaker databases. The other modules are
 //! about the strong databases only.
 //!
 //! | module | what it owns |
 //! |---|---|
 //! | `access` | [`Tx`]: the keys as a command sees them, the changes that it makes, and the state of its request |
-//! | `executor` | running a command on database 1 or 2 |
+//! | `executor` | running a command on a weaker database |
 //! | `requests` | a batch of one client's requests, as they are queued and forwarded |
 //! | `replies` | the replies to such a batch |
 //! | `timing` | how long each request of a batch took to execute |

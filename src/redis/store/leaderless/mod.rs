@@ -1,4 +1,4 @@
-//! [`Store`] has the records of databases 1 and 2, with a digest of each slot.
+//! [`Store`] has the records of the weaker databases, with a digest of each slot.
 //!
 //! Each slot has a hash table that maps a key to its newest record, tombstones included. The store forgets a key only
 //! through [`Store::flush`] and [`Store::remove`]; [`Store::find_dead`] finds the records that may be removed. Because

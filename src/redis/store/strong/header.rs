@@ -32,7 +32,7 @@ impl<'a> KeyHeader<'a> {
         self.0.expires_at_ms
     }
 
-    /// Only databases 1 and 2 have tombstones.
+    /// Only the weaker databases have tombstones.
     #[inline(always)]
     pub const fn is_tombstone(&self) -> bool {
         self.0.value.is_none()

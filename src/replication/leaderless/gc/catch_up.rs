@@ -2,9 +2,9 @@
 //! (`docs/internals/leaderless.md#catching-up`).
 //!
 //! The horizon is sent first on each link, so a node learns that it is behind before it can act on old records. It then
-//! stops taking part in database 1, and picks a member with that horizon as its *source*. Three repair passes follow:
-//! the node removes what the source has deleted, copies what the source holds, and removes what the source has deleted
-//! in the meantime.
+//! stops taking part in the quorum database, and picks a member with that horizon as its *source*. Three repair passes
+//! follow: the node removes what the source has deleted, copies what the source holds, and removes what the source has
+//! deleted in the meantime.
 //!
 //! A removed value may be a write that no other member ever had, so it is [saved](super::unmerged).
 
@@ -51,7 +51,7 @@ impl GarbageCollector {
         reached(Hook::FellBehind);
         tracing::info!(
             "{} has removed tombstones that this node may not have seen: this node compares \
-             databases 1 and 2 anew, and takes no part in database 1 until then",
+             the levels anew, and takes no part in the quorum level until then",
             replica.streams.members.name(from)
         );
         horizon.fall_behind(hlc);
@@ -106,7 +106,7 @@ impl GarbageCollector {
         }
         tracing::warn!(
             "all members that had removed tombstones without this node have lost data or are declared \
-             dead: keys of databases 1 and 2 that they had deleted may be back"
+             dead: keys at the levels that they had deleted may be back"
         );
         self.give_up_horizon(now, replica, log, quorum);
     }
@@ -148,7 +148,7 @@ impl GarbageCollector {
             replica.streams.request(member, &Frame::ShowAll);
         } else if horizon.source() == Some((member, Step::Checking)) {
             reached(Hook::CaughtUp);
-            tracing::info!("this node has caught up in databases 1 and 2");
+            tracing::info!("this node has caught up at the levels");
             self.raise_horizon(replica, log, replica.horizon.known());
             maybe_resume_quorum(now, replica, log, quorum);
         }
@@ -216,8 +216,8 @@ impl GarbageCollector {
                 held.version == *version && held.visible(now.wall_ms).is_some() && !is_common
             };
             let held = replica.store.get(*db, key).filter(|_| gives_up);
-            // A tombstone of database 2 stays until this node has the horizon. The source may change before then, to a
-            // member that still has the deleted value.
+            // A tombstone of the eventual database stays until this node has the horizon. The source may change before
+            // then, to a member that still has the deleted value.
             let is_tombstone = held
                 .as_ref()
                 .is_some_and(|held| held.value.is_none() && held.expires_at_ms.is_none());
@@ -236,7 +236,8 @@ impl GarbageCollector {
     }
 }
 
-/// Resumes database 1 if it is paused and every quorum contains a member with the horizon that this node needs.
+/// Resumes the quorum database if it is paused and every quorum contains a member with the horizon that this node
+/// needs.
 pub(super) fn maybe_resume_quorum(
     now: Now,
     replica: &mut Replica,

@@ -161,7 +161,8 @@ impl GarbageCollector {
         }
         self.give_way(now, replica, log, from, record);
         match replica.merge(now, log, from, record) {
-            // The coordinator of a prepared round may refuse this record, so database 1 pauses until that is known.
+            // The coordinator of a prepared round may refuse this record, so the quorum database pauses until that is
+            // known.
             Err(Refused::Contests) => {
                 if replica.horizon.needed().is_none() {
                     quorum.pause(now, replica, log);

@@ -5,9 +5,9 @@
 //! stops assigning versions up to that reading, and sends its records to all the others. The member is then *prepared*.
 //! When all are prepared, the coordinator logs the new horizon. Any change in the coordinator's links aborts the round.
 //!
-//! A prepared member that does not know the outcome may receive an old record of database 1 from a member that was left
-//! out. It does not wait for the coordinator, which may be gone. Instead it accepts the record, pauses database 1, and
-//! coordinates a higher round, which overrides either outcome.
+//! A prepared member that does not know the outcome may receive an old record of the quorum database from a member that
+//! was left out. It does not wait for the coordinator, which may be gone. Instead it accepts the record, pauses the
+//! quorum database, and coordinates a higher round, which overrides either outcome.
 
 use super::{
     catch_up::maybe_resume_quorum,
@@ -213,7 +213,7 @@ impl GarbageCollector {
             if streams.get_mut(peer).is_some_and(|stream| stream.horizon.leave_out()) {
                 tracing::warn!(
                     "{} is away, and tombstones have passed their limit of {limit} bytes: they are \
-                     now removed without it. When it returns it compares databases 1 and 2 anew",
+                     now removed without it. When it returns it compares the levels anew",
                     streams.members.name(peer)
                 );
             }
@@ -259,7 +259,7 @@ fn participants(replica: &Replica) -> Option<Votes> {
             && !replica.horizon.is_behind()
             // Each peer must be either connected in both directions or away.
             && links.live == links.inbound
-            // For each acknowledged write of database 1, the participants must include a member that has it.
+            // For each acknowledged write of the quorum database, the participants must include a member that has it.
             && replica.streams.quorums.is_covered(members);
     can.then_some(members)
 }

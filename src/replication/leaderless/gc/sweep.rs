@@ -1,4 +1,4 @@
-//! Removes tombstones and expired values of databases 1 and 2 (`docs/internals/leaderless.md#gc-watermark`).
+//! Removes tombstones and expired values of the weaker databases (`docs/internals/leaderless.md#gc-watermark`).
 //!
 //! With each heartbeat this node sends a peer its [watermark](crate::replica::watermark), its row of marks (how far it
 //! has applied each member's versions), and the clock reading up to which it will assign no more versions. By then the

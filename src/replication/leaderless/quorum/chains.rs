@@ -1,8 +1,8 @@
 //! Tracks the latest operation in progress on each key, so that the next operation can wait for it.
 //!
 //! Clients pipeline: a GET that follows a SET on the same connection must see it, even though the SET has no reply yet.
-//! In database 1 an operation therefore reads the local replica, or is assigned its version, only after the earlier
-//! operations on its key. Keys with the same hash also wait for each other.
+//! In the quorum database an operation therefore reads the local replica, or is assigned its version, only after the
+//! earlier operations on its key. Keys with the same hash also wait for each other.
 
 use std::hash::{Hash, Hasher};
 

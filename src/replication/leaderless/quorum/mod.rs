@@ -1,4 +1,4 @@
-//! Database 1: a register per key that every node reads and writes through a majority
+//! The quorum database: a register per key that every node reads and writes through a majority
 //! (`docs/internals/leaderless.md#quorum-operations`).
 //!
 //! This is the algorithm of Attiya, Bar-Noy and Dolev, "Sharing memory robustly in message-passing systems" (1995),

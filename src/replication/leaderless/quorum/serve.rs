@@ -1,5 +1,5 @@
-//! Answers other members' queries about database 1, and handles their answers. An answer reveals only what is durable
-//! on this node, and a replica that does not vote gives no answers.
+//! Answers other members' queries about the quorum database, and handles their answers. An answer reveals only what is
+//! durable on this node, and a replica that does not vote gives no answers.
 
 use super::{Quorum, Requester, decide::INVALID_RECORD, tally::Report};
 use crate::{PeerError, Refused, Replica, Route};
@@ -16,7 +16,7 @@ impl<T: Requester> Quorum<T> {
     /// Handles a peer's query, or its answer to one of this node.
     ///
     /// # Errors
-    /// If the frame is malformed, or is not about database 1.
+    /// If the frame is malformed, or is not about the quorum database.
     pub fn handle_frame(
         &mut self,
         now: Now,

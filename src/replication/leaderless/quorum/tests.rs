@@ -1,4 +1,4 @@
-//! Tests database 1 on one node of three, with scripted answers from the other two.
+//! Tests the quorum database on one node of three, with scripted answers from the other two.
 
 use super::*;
 use crate::{Connectivity, Output};

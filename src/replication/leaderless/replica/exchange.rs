@@ -89,8 +89,8 @@ impl Replica {
         self.horizon.awaited().is_some_and(is_unreported)
     }
 
-    /// Whether database 1 is paused on this node because a member can't catch up. That is this node, or a peer that it
-    /// needs for the round which overrides a contested one.
+    /// Whether the quorum database is paused on this node because a member can't catch up. That is this node, or a peer
+    /// that it needs for the round which overrides a contested one.
     pub fn is_catch_up_blocked(&self) -> bool {
         let is_behind = |peer: &Stream| self.streams.is_live(peer.id) && peer.horizon.is_behind();
         if self.horizon.is_behind() {

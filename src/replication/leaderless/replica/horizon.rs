@@ -1,4 +1,4 @@
-//! The horizon is a clock reading up to which tombstones of databases 1 and 2 are removed, even though some members
+//! The horizon is a clock reading up to which tombstones of the weaker databases are removed, even though some members
 //! were unreachable (`docs/internals/leaderless.md#horizon`).
 //!
 //! A node that has a horizon holds every record up to it that the cluster still has. So a record that it lacks was
@@ -29,8 +29,8 @@ pub struct Horizon {
     /// The members that may still send records for the last prepared round without contesting it, and the horizon of
     /// the previous prepared round, which those records must be above. Not durable.
     handing_over: (Votes, u64),
-    /// This node takes no part in database 1 until every quorum contains a member with this horizon. Until then a lower
-    /// horizon, which lacks some of this node's records, could still win. 0 if this node does take part.
+    /// This node takes no part in the quorum database until every quorum contains a member with this horizon. Until
+    /// then a lower horizon, which lacks some of this node's records, could still win. 0 if this node does take part.
     needed: u64,
     /// The member that this node is catching up with, and the current step. Not durable.
     source: Option<(NodeId, Step)>,
@@ -148,7 +148,7 @@ impl Horizon {
                 Taken::FromSource
             }
             _ if is_own => Taken::IfHeld,
-            // In database 1 such a write was never acknowledged, and must not take effect on only one member.
+            // In the quorum database such a write was never acknowledged, and must not take effect on only one member.
             _ => Taken::Never,
         })
     }
@@ -170,7 +170,8 @@ impl Horizon {
     }
 
     /// Treats the awaited horizon as a contested round of `holders`, the absent members that may have it. They would
-    /// refuse old records, so database 1 stays paused until a higher horizon is raised or they have left the cluster.
+    /// refuse old records, so the quorum database stays paused until a higher horizon is raised or they have left the
+    /// cluster.
     pub(crate) fn contest_awaited(&mut self, holders: Votes) {
         let before = self.prepared.unwrap_or_default();
         let coordinators = before.coordinators.with(holders);
@@ -184,7 +185,8 @@ impl Horizon {
         self.prepared.is_some_and(|open| open.hlc < self.needed)
     }
 
-    /// Returns the horizon that some member of every quorum must have before this node takes part in database 1.
+    /// Returns the horizon that some member of every quorum must have before this node takes part in the quorum
+    /// database.
     pub(crate) const fn needed(&self) -> Option<u64> {
         if self.needed > 0 { Some(self.needed) } else { None }
     }
@@ -199,15 +201,15 @@ impl Horizon {
         version.hlc() <= self.of(db) && self.is_in_force(db)
     }
 
-    /// Whether this node's own horizon decides about the keys that it lacks. In database 2 it does even while the node
-    /// is behind, because both halves of a partition may have deleted keys there.
+    /// Whether this node's own horizon decides about the keys that it lacks. In the eventual database it does even
+    /// while the node is behind, because both halves of a partition may have deleted keys there.
     pub(crate) fn is_in_force(&self, db: Db) -> bool {
         db == Db::EVENTUAL || !self.is_behind()
     }
 
     /// Whether the local record of version `held` must be replaced by an older one from this peer, which happens only
-    /// in database 1. The local record was then never acknowledged. The older one may have been, so the key must not be
-    /// absent in between.
+    /// in the quorum database. The local record was then never acknowledged. The older one may have been, so the key
+    /// must not be absent in between.
     pub(crate) fn gives_way(&self, db: Db, held: Version, from: NodeId) -> bool {
         db == Db::QUORUM && self.takes(db, held, from) == Some(Taken::FromSource)
     }

@@ -1,6 +1,6 @@
 //! This node's replica of the data, and the versions that it assigns (`docs/internals/peer-connections.md#clocks`).
 //!
-//! In databases 1 and 2, versions are timestamps of a hybrid logical clock (Kulkarni et al., 2014). A new version is
+//! In the weaker databases, versions are timestamps of a hybrid logical clock (Kulkarni et al., 2014). A new version is
 //! above the wall clock, above every version that this node has assigned or seen, and above the record that it
 //! replaces. So a write that follows another one wins over it on all nodes.
 //!
@@ -59,7 +59,7 @@ pub struct Replica {
     write_refusal: Option<&'static str>,
 }
 
-/// Assigns the versions of this node in databases 1 and 2.
+/// Assigns the versions of this node in the weaker databases.
 #[derive(Clone, Debug, Hash)]
 struct HybridClock {
     me: NodeId,
@@ -303,7 +303,8 @@ impl Replica {
         }
     }
 
-    /// Returns the clock reading up to which a record of database 1 is known to be deleted if its key is absent.
+    /// Returns the clock reading up to which a record of the quorum database is known to be deleted if its key is
+    /// absent.
     pub fn known_absent(&self) -> u64 {
         self.watermarks.known_absent().max(self.horizon.hlc())
     }
@@ -361,8 +362,8 @@ impl Replica {
         self.hybrid_clock.hlc.min(log.durable_bound())
     }
 
-    /// Merges a peer's record of database 1 or 2. It is ignored if there is a newer one, or if its key is
-    /// known to be deleted.
+    /// Merges a peer's record of a weaker database. It is ignored if there is a newer one, or if its key is known to be
+    /// deleted.
     pub(crate) fn merge(
         &mut self,
         now: Now,
@@ -373,8 +374,8 @@ impl Replica {
         self.merge_from(now, log, (from, true), encoded)
     }
 
-    /// Like `merge`, for a record of a peer's stream. Its acknowledgement is a vote in database 1, so a node that is
-    /// behind must not drop it silently.
+    /// Like `merge`, for a record of a peer's stream. Its acknowledgement is a vote in the quorum database, so a node
+    /// that is behind must not drop it silently.
     #[inline]
     fn merge_streamed(
         &mut self,
@@ -441,8 +442,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Merges a record that was refused because it [contests](Refused::Contests) a round. Database 1 must be paused on
-    /// this node.
+    /// Merges a record that was refused because it [contests](Refused::Contests) a round. The quorum database must be
+    /// paused on this node.
     pub(crate) fn merge_contesting(
         &mut self,
         log: &mut GroupCommit,
@@ -479,8 +480,8 @@ impl Replica {
         let is_absent = || self.store.get(db, key).is_none();
         match self.horizon.takes(db, version, from) {
             None => self.watermarks.refuses(version, from) && is_absent(),
-            // In database 1 the source's record is always accepted, because this node may have removed a newer record
-            // of the key while catching up.
+            // In the quorum database the source's record is always accepted, because this node may have removed a newer
+            // record of the key while catching up.
             Some(Taken::FromSource) => {
                 db == Db::EVENTUAL && self.watermarks.is_dead(version) && is_absent()
             }
@@ -496,7 +497,7 @@ impl Replica {
             && self.store.get(db, key).is_none()
     }
 
-    /// Merges a peer's flush of database 1 or 2.
+    /// Merges a peer's flush of a weaker database.
     pub(crate) fn merge_flush(
         &mut self,
         now: Now,

@@ -1,4 +1,4 @@
-//! The peers as databases 1 and 2 see them: a stream for each, whether it is connected, and the frames for it.
+//! The peers as the weaker databases see them: a stream for each, whether it is connected, and the frames for it.
 
 use std::{
     collections::VecDeque,

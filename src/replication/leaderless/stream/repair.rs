@@ -1,4 +1,4 @@
-//! Repair of databases 1 and 2, and of users: a repair pass sends a peer the records of this node that it lacks.
+//! Repair of the weaker databases, and of users: a repair pass sends a peer the records of this node that it lacks.
 //!
 //! A pass compares digests of spans of slots, then of single slots where a span differs. It offers the keys and
 //! versions of differing slots in pages, and copies the records that the peer wants. It sends one request at a time,

@@ -1,4 +1,4 @@
-//! The exchange of the records of databases 1 and 2 with one peer, in both directions
+//! The exchange of the records of the weaker databases with one peer, in both directions
 //! (`docs/internals/peer-connections.md#sessions`).
 //!
 //! A session is one unbroken stream of writes over any number of links. It ends when either side restarts or the outbox

@@ -106,7 +106,7 @@ frames! {
         33 Query { id: u64, db: Db, keys: &'a [u8] as Rest },
         /// Asks for the records of these keys.
         34 QueryFull { id: u64, db: Db, keys: &'a [u8] as Rest },
-        /// A learner without data asks for the record of a key in database 2.
+        /// A learner without data asks for the record of a key in the eventual database.
         62 Relay { id: u64, key: &'a [u8] as Rest },
         /// Asks for the clients that have a name.
         80 ListClients { id: u64 },
@@ -185,8 +185,8 @@ frames! {
         /// The sender's configuration. Precedes everything that it sends under that configuration, even a `Welcome` or
         /// `Refuse`.
         57 Configuration { configuration: &'a [u8] as Rest },
-        /// Answers a `Ping` during a membership change: whether the sender has completed its repair passes of databases
-        /// 1 and 2, and the size of its data.
+        /// Answers a `Ping` during a membership change: whether the sender has completed its repair passes of the
+        /// weaker databases, and the size of its data.
         64 Report { epoch: u32, shown: bool, bytes: u64 },
     }
 

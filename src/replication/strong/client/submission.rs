@@ -37,7 +37,7 @@ pub struct Submission<'a> {
 pub enum After {
     /// The connection runs the requests of the transaction that the leader has left to it.
     Finish,
-    /// The node also flushes databases 1 and 2.
+    /// The node also flushes the weaker databases.
     FlushAll,
     Nothing,
     /// The connection switches to this database, if the transaction was executed.

@@ -1,7 +1,7 @@
 //! The strong databases in a backup: a snapshot in [parts](crate::format::parts), from `backup` to `end`.
 //!
 //! An unfinished snapshot is discarded if another one starts. So a backup can continue with another node, although it
-//! is written in one pass. If the cluster has `strong-databases = all`, a `Part::Numbers` after the snapshot records
+//! is written in one pass. If the database numbers 1 and 2 are open, a `Part::Numbers` after the snapshot records
 //! that setting.
 //!
 //! A string or a small collection is one put. A large collection is the put of an empty one, and edits that push its
@@ -32,8 +32,7 @@ const PART_SIZE_MAX: usize = 5 * RECORD_SIZE_MAX;
 /// The decoded content of one part of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
-    /// Whether the cluster had `strong-databases = all` when the backup was taken, which makes databases 1 and 2 strong
-    /// too.
+    /// Whether the database numbers 1 and 2 were open when the backup was taken, and so named strong databases.
     AllAreStrong(bool),
     /// A snapshot starts, and all earlier keys are discarded. No key has a higher version than this. Of two backups of
     /// one cluster, the newer one has the higher version.
@@ -282,7 +281,7 @@ impl BackupWriter {
         write(&part)
     }
 
-    /// Returns the part which records that the backed-up cluster had `strong-databases = all`.
+    /// Returns the part which records that the numbers 1 and 2 were open in the backed-up cluster.
     #[must_use]
     pub fn all_are_strong() -> Vec<u8> {
         let mut part = Vec::new();

@@ -53,7 +53,7 @@ pub struct Participant<'a> {
     pub is_damaged: bool,
     /// Whether its Raft log may lack entries that it had synced. After a merge, that lasts longer than `is_damaged`.
     pub lacks_entries: bool,
-    /// Whether it has records that need a majority but are not in the Raft log, such as those of database 1.
+    /// Whether it has records that need a majority but are not in the Raft log, such as those of the quorum database.
     pub has_quorum_keys: bool,
 }
 

@@ -154,7 +154,7 @@ impl Shard {
         } else if self.is_forgotten && Mark::of(tables) == Mark::Lost {
             self.committed.take_if(|_| tables.metadata.shard_state().is_none());
         }
-        // Databases 1 and 2 use the committed shard state, so they wait for it.
+        // The weaker databases use the committed shard state, so they wait for it.
         let is_awaited =
             tables.metadata.shard_state().is_some_and(|shard_state| match &self.committed {
                 // This node is about to take part in the election that makes the versions jump.

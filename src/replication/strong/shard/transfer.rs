@@ -46,7 +46,7 @@ net::messages! {
         1 Full,
         /// A change does not fit its key, or the shards disagree about an epoch.
         2 Misfit,
-        /// A member is missing: databases 1 and 2 move only if all members of both shards take part.
+        /// A member is missing: the weaker databases move only if all members of both shards take part.
         3 Incomplete,
     }
 }

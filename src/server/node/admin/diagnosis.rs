@@ -102,7 +102,7 @@ pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
     let keeps_away = |problem: &&Problem| match problem.kind {
         Kind::DiskFull => node.capacity.disk.is_cut_off && node.members.len() > 1,
         Kind::CatchingUp => true,
-        // Only database 1 is refused, and possibly at all nodes.
+        // Only the quorum database is refused, and possibly at all nodes.
         Kind::CatchUpBlocked => false,
         Kind::IndexBuilding => node.trails_in_indexes(),
         Kind::ShardBehind => node.strong.shard.is_forgotten,

@@ -1,11 +1,11 @@
-//! Finds out whether database 1 waits for the only members that have the tombstone horizon.
+//! Finds out whether the quorum database waits for the only members that have the tombstone horizon.
 
 use cluster::{Advice, Remedy, Who};
 
 use crate::{Node, monitoring::problems::Kind};
 
-/// Describes the problem if this node has paused database 1 until a member that is down returns or is removed. A
-/// missing majority is reported as a different problem.
+/// Describes the problem if this node has paused the quorum database until a member that is down returns or is removed.
+/// A missing majority is reported as a different problem.
 pub(super) fn blocked_problem(node: &Node) -> Option<(Kind, Advice)> {
     if !node.replica.is_catch_up_blocked() || !node.peers.have_quorum() {
         return None;
@@ -19,12 +19,12 @@ pub(super) fn blocked_problem(node: &Node) -> Option<(Kind, Advice)> {
     let away = Who::of(&node.members, away.iter().map(|peer| peer.id));
     let who = if node.replica.horizon().is_behind() { "this node" } else { "another member" };
     let advice = Advice::new(format!(
-        "database 1 refuses requests here: {who} has missed a removal of tombstones, and can catch up only \
+        "the quorum level refuses requests here: {who} has missed a removal of tombstones, and can catch up only \
          from a member that is down"
     ))
     .advise(Remedy::Start(away.clone()))
     .then(
-        ". Remove members that are gone for good, though deleted keys of databases 1 and 2 may then be back: ",
+        ". Remove members that are gone for good, though deleted keys at the levels may then be back: ",
         Remedy::RemoveDead(away),
     );
     Some((Kind::CatchUpBlocked, advice))

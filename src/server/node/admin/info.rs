@@ -450,8 +450,8 @@ fn redis_replicas(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) 
     }
 }
 
-/// Writes the fields that show whether tombstones of databases 1 and 2 can be removed. The GC watermark does not rise
-/// while there are no writes. If it stays older than the oldest tombstone, the member in `tombstone_floor_held_by`
+/// Writes the fields that show whether tombstones of the weaker databases can be removed. The GC watermark does not
+/// rise while there are no writes. If it stays older than the oldest tombstone, the member in `tombstone_floor_held_by`
 /// holds it back.
 fn removal(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     let members = &node.members;

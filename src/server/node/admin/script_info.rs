@@ -26,7 +26,7 @@ pub(crate) struct ScriptInfo<'a> {
     pub(crate) now: Now,
     pub(crate) process: Process<'a>,
     pub(crate) peers: &'a Peers,
-    /// The bytes of databases 1 and 2 that count against `max-memory`, if that is set.
+    /// The bytes of the weaker databases that count against `max-memory`, if that is set.
     pub(crate) leaderless_memory: u64,
 }
 

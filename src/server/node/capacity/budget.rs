@@ -96,7 +96,7 @@ pub(crate) struct Shares {
     pub(crate) allowance: Allowance,
     /// What one request may allocate, in place of the fixed limit.
     pub(crate) work_max: Option<usize>,
-    /// What one peer may leave unacknowledged in databases 1 and 2.
+    /// What one peer may leave unacknowledged in the weaker databases.
     pub(crate) outbox_max: Option<usize>,
     /// Whether large writes wait for a snapshot, so that the rest of its share is left for small ones.
     pub(crate) holds_large_writes: bool,

@@ -134,8 +134,8 @@ impl Disk {
         self.baseline.room_for_others(databases, spread)
     }
 
-    /// Returns the part of `left` bytes that a leader may use for large writes. While databases 1 and 2 are in use, the
-    /// other members may be using their [shares](super::share) at the same time.
+    /// Returns the part of `left` bytes that a leader may use for large writes. While the weaker databases are in use,
+    /// the other members may be using their [shares](super::share) at the same time.
     #[inline]
     pub(super) fn share_of_leader(&self, left: i64, databases: Databases<'_>, raft: &Raft) -> i64 {
         if !self.is_tight || left <= 0 || size_of_records(databases) == 0 {

@@ -1,11 +1,11 @@
 //! Eviction: a cursor cycles through all keys, and the least valuable eighth of each sample is deleted.
 //!
 //! An eviction is a deletion like a client's, or else repair would bring the key back. In the strong databases only the
-//! leader evicts, and followers tell it which keys their clients use. In databases 1 and 2 the node with active clients
-//! evicts, because it knows what they read.
+//! leader evicts, and followers tell it which keys their clients use. In the weaker databases the node with active
+//! clients evicts, because it knows what they read.
 //!
-//! A key that has an expiry in an outdated replica may have none by now. So database 1 asks a majority first, and in
-//! database 2 a volatile policy waits until this node has caught up.
+//! A key that has an expiry in an outdated replica may have none by now. So the quorum database asks a majority first,
+//! and in the eventual database a volatile policy waits until this node has caught up.
 
 use super::{
     memory::{counted, excess},
@@ -49,7 +49,7 @@ pub(crate) struct Eviction {
     pub(crate) due_at: Option<Instant>,
     /// Peers that have completed a repair pass to this node on their current link.
     pub(crate) current: Votes,
-    /// Bytes of database 1 whose eviction waits for a majority.
+    /// Bytes of the quorum database whose eviction waits for a majority.
     pending: u64,
     /// Bytes that counted against the limit after the last turn.
     counted: u64,
@@ -91,9 +91,9 @@ pub(crate) struct Cache<'a> {
     pub(crate) is_held_up: bool,
     /// Whether this node can currently delete keys of the strong databases.
     pub(crate) takes_strong: bool,
-    /// Whether this node votes, and has room for more operations of database 1.
+    /// Whether this node votes, and has room for more operations of the quorum database.
     pub(crate) takes_quorum: bool,
-    /// Slots whose keys of databases 1 and 2 are being moved between shards. An eviction would abort that attempt.
+    /// Slots whose keys of the weaker databases are being moved between shards. An eviction would abort that attempt.
     pub(crate) moving: Option<&'a base::shards::Slots>,
 }
 
@@ -151,7 +151,8 @@ impl Eviction {
         None
     }
 
-    /// Records that the eviction of a key of database 1 waits for a majority. Returns where to send the answer.
+    /// Records that the eviction of a key of the quorum database waits for a majority. Returns where to send the
+    /// answer.
     pub(crate) fn expect_answer(&mut self, size: u32, settings: &Settings) -> ReplyTo {
         self.pending += u64::from(size);
         ReplyTo::Eviction { size, volatile: settings.policy_in_force().volatile }

@@ -280,7 +280,7 @@ impl MemberMemory {
     pub(crate) fn judge(&mut self, own: Own) {
         let newest = self.usages.values().map(|(usage, _)| usage.data).max().unwrap_or_default();
         let bytes = if newest.index > own.data.index { newest.bytes } else { own.data.bytes };
-        // The index says nothing about databases 1 and 2, of which a node that was away has an outdated copy.
+        // The index says nothing about the weaker databases, of which a node that was away has an outdated copy.
         self.cluster_bytes = if newest.index == own.data.index { newest.bytes } else { bytes };
 
         let largest = self.spills().map(|(_, spill)| spill).fold(own.limits.spill_max, u64::max);

@@ -252,8 +252,8 @@ impl Capacity {
         (kept + size > limit).then_some(EXCEEDS_MEMORY)
     }
 
-    /// Like `shortage_for`, in database 1 or 2. Nothing is undone there, so all bytes count as new data, and so do the
-    /// `pending` bytes of the operations that have not stored their records yet. See [`share`].
+    /// Like `shortage_for`, in a weaker database. Nothing is undone there, so all bytes count as new data, and so do
+    /// the `pending` bytes of the operations that have not stored their records yet. See [`share`].
     pub(crate) fn shortage_for_records(
         &self,
         databases: Databases<'_>,

@@ -1,4 +1,4 @@
-//! A node's share of the free disk space, for writes to databases 1 and 2.
+//! A node's share of the free disk space, for writes to the weaker databases.
 //!
 //! No leader sees these writes before they are accepted, and every member stores all of them. So a node assumes that
 //! each other member is doing what it does itself, and accepts a write only if all that fits:
@@ -59,7 +59,7 @@ impl Spread {
     }
 }
 
-/// The size of databases 1 and 2 when all members were last in sync.
+/// The size of the weaker databases when all members were last in sync.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Baseline(Option<u64>);
 

@@ -11,7 +11,7 @@ use base::{
 /// Values are spilled while the hot data exceed their limit divided by this. The rest is for snapshots, and for the
 /// system's cache of the file.
 const HOT_PART: u64 = 2;
-/// The strong databases keep the limit divided by this hot, however large databases 1 and 2 are.
+/// The strong databases keep the limit divided by this hot, however large the weaker databases are.
 const HOT_MIN_PART: u64 = 16;
 /// A cache that exceeds its limit by the limit divided by this has not got there by writes alone.
 const EXCESS_PART: u64 = 10;

@@ -1,5 +1,5 @@
-//! Background jobs: requests for databases 1 and 2 that take longer than a turn should. These are KEYS, RANDOMKEY when
-//! keys are sparse, and large commands and transactions.
+//! Background jobs: requests for the weaker databases that take longer than a turn should. These are KEYS, RANDOMKEY
+//! when keys are sparse, and large commands and transactions.
 //!
 //! Each turn runs one slice of one job, in round-robin order, so that other clients are served in between. The client
 //! of a job gets no other reply until the job is done. A KEYS holds all key names that it has found until its reply may

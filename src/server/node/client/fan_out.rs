@@ -1,4 +1,4 @@
-//! Fan-out: a request for database 1 or 2 becomes several independent operations, and waits for all their answers.
+//! Fan-out: a request for a weaker database becomes several independent operations, and waits for all their answers.
 
 use std::{
     collections::BTreeMap,

@@ -38,7 +38,7 @@ use strong::{Batch, Engine, Outcome};
 /// A reply that the node handles itself, and that is not yet the one for the client.
 #[derive(Debug)]
 pub(crate) enum Continuation {
-    /// The strong databases are flushed, and FLUSHALL goes on with databases 1 and 2.
+    /// The strong databases are flushed, and FLUSHALL goes on with the weaker databases.
     FlushAll((LinkId, Ticket)),
     Users(LinkId, Answer<'static>),
 }
@@ -108,7 +108,7 @@ pub(crate) fn deliver(
 }
 
 /// Passes the replies to the audited requests of a batch to the audit trail. `flush` is set if the batch is a FLUSHALL
-/// that goes on with databases 1 and 2.
+/// that goes on with the weaker databases.
 #[cold]
 fn audit(trail: &mut Trail, batch: &Batch, replies: &Replies, flush: Option<(LinkId, Ticket)>) {
     if let Some((_, ticket)) = flush {

@@ -1,15 +1,15 @@
 //! WAIT: counts how many other members durably hold what a connection has written.
 //!
-//! A majority holds each acknowledged write of the strong databases and of database 1. It need not be the same majority
-//! for each write, and this node may be part of it, so `quorum - 1` other members are certain to hold each write. The
-//! leader knows more about strong writes: a follower holds them if it has all that was committed when the request
-//! arrived. Writes to database 2 are in this node's stream to each peer. A peer holds them if it has acknowledged the
-//! stream up to the request, or if a later session has completed a repair pass.
+//! A majority holds each acknowledged write of the strong databases and of the quorum database. It need not be the same
+//! majority for each write, and this node may be part of it, so `quorum - 1` other members are certain to hold each
+//! write. The leader knows more about strong writes: a follower holds them if it has all that was committed when the
+//! request arrived. Writes to the eventual database are in this node's stream to each peer. A peer holds them if it has
+//! acknowledged the stream up to the request, or if a later session has completed a repair pass.
 //!
 //! WAITAOF asks the same about disks, and about this node too. With `--fsync always` acknowledged writes are on disk,
-//! here and on other nodes with that option. This node may not hold what a majority has acknowledged. For database 1 it
-//! counts itself only if all members must acknowledge. For strong writes it counts itself once its log has all that was
-//! committed when the request arrived, which a follower learns from a read index.
+//! here and on other nodes with that option. This node may not hold what a majority has acknowledged. For the quorum
+//! database it counts itself only if all members must acknowledge. For strong writes it counts itself once its log has
+//! all that was committed when the request arrived, which a follower learns from a read index.
 //!
 //! For a write that another shard has run, this node knows only that a majority of that shard holds it.
 
@@ -357,8 +357,8 @@ impl Waits {
         self.open.is_empty() && self.replicating.is_empty()
     }
 
-    /// Marks all clients' writes to database 2 as doubtful. Called when this node is behind a horizon, because peers
-    /// may then acknowledge its older records without storing them.
+    /// Marks all clients' writes to the eventual database as doubtful. Called when this node is behind a horizon,
+    /// because peers may then acknowledge its older records without storing them.
     pub(crate) fn doubt(&mut self, table: &mut Connections) {
         let doubt = |wrote: &mut Wrote| wrote.is_doubted = wrote.alone;
         table.change_all(|_, client| doubt(&mut client.wrote));

@@ -5,7 +5,7 @@
 //! | request | goes to |
 //! |---|---|
 //! | about keys in a strong database, or PUBLISH | [`strong`], which queues it for the Raft leader |
-//! | about keys in database 1 or 2 | [`leaderless`] |
+//! | about keys in a weaker database | [`leaderless`] |
 //! | about the connection, the node or the cluster | the function in its row of [`table`] |
 //!
 //! Between MULTI and EXEC, [`transaction`] queues the request instead. [`access`] checks every request against the

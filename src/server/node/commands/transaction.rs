@@ -41,7 +41,7 @@ enum NotQueued {
     Forbidden,
     /// The transaction would have too many bytes.
     Full,
-    /// The request selects another database, but a transaction in database 1 or 2 is limited to one.
+    /// The request selects another database, but a transaction in a weaker database is limited to one.
     OtherDb,
     /// The request selects a database that is not strong.
     OtherLevel,
@@ -190,7 +190,7 @@ fn may_queue(
     Ok(())
 }
 
-/// Executes EXEC in database 1 or 2, or without MULTI.
+/// Executes EXEC in a weaker database, or without MULTI.
 fn exec_in_level(call: &mut Call<'_>, request: Request<'_>) {
     if !access::check(call, request) {
         return;

@@ -299,7 +299,7 @@ impl Connections {
         self.get(link).is_some_and(|client| client.connection.is_backed_up(&self.limits))
     }
 
-    /// Records that another node runs a write of this client in database 1 or 2.
+    /// Records that another node runs a write of this client in a weaker database.
     pub(crate) fn note_relayed_write(&mut self, link: LinkId) {
         self.change(link, |client| client.wrote.is_relayed = true);
     }

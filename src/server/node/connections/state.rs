@@ -164,13 +164,14 @@ impl ClientInfo {
 pub(crate) struct Wrote {
     /// A strong database, whose writes are entries of the Raft log.
     pub(crate) strong: bool,
-    /// Database 1, where a majority holds each acknowledged write.
+    /// The quorum database, where a majority holds each acknowledged write.
     pub(crate) majority: bool,
-    /// Database 2, where only this node is certain to hold an acknowledged write.
+    /// The eventual database, where only this node is certain to hold an acknowledged write.
     pub(crate) alone: bool,
-    /// Whether the peers may have refused the writes to database 2, and no WAIT has reported that to the client yet.
+    /// Whether the peers may have refused the writes to the eventual database, and no WAIT has reported that to the
+    /// client yet.
     pub(crate) is_doubted: bool,
-    /// Whether some writes in databases 1 and 2 were relayed. Only one other node is certain to hold those.
+    /// Whether some writes in the weaker databases were relayed. Only one other node is certain to hold those.
     pub(crate) is_relayed: bool,
 }
 

@@ -25,8 +25,8 @@ use strong::{Engine, Mark, Replicator};
 const MAY_HAVE_LOST_SHARD_STATE: &str = "this node is the only member of a shard and has lost a part of its log, \
     which may have said which slots it owns. Save its keys with `quorate backup DIR FILE`, and start it with \
     --cold-start: it then compares its slots with the other shards, and deletes the keys of those that they own";
-const HAS_WEAKER_KEYS: &str = "the levels quorum and eventual have keys from databases 1 and 2, which an RDB file \
-    would lack; use `quorate backup`, or copy them as `quorate status` advises";
+const HAS_WEAKER_KEYS: &str =
+    "the levels quorum and eventual have keys, which an RDB file would lack; use `quorate backup`";
 
 impl Node {
     /// Returns the reason why this node must not run after the losses found in its directory, if there is one. Only its

@@ -139,7 +139,8 @@ impl Node {
         self.gc.sweeper.expect_expiry(now.mono, &self.replica.store);
     }
 
-    /// Delivers the answers of databases 1 and 2. Those of database 1 may complete a request of another shard.
+    /// Delivers the answers of the weaker databases. Those of the quorum database may complete a request of another
+    /// shard.
     fn deliver_answers(&mut self, now: Now) {
         for (origin, outcome) in self.quorum.take_outcomes() {
             let answer = match outcome {

@@ -1,4 +1,4 @@
-//! Passes operations on databases 1 and 2 to where they run, and their answers back. This module owns no state.
+//! Passes operations on the weaker databases to where they run, and their answers back. This module owns no state.
 
 use crate::{
     LinkId, Node,
@@ -157,7 +157,8 @@ impl Node {
         }
     }
 
-    /// Continues a FLUSHALL with databases 1 and 2. The strong databases were flushed first, because they may refuse.
+    /// Continues a FLUSHALL with the weaker databases. The strong databases were flushed first, because they may
+    /// refuse.
     pub(crate) fn flush_others(&mut self, now: Now, caller: Caller) {
         // The strong databases count as a part, so that a failure of another part makes the reply INDOUBT.
         let fan_out = self.clients.fan_outs.begin(caller, Waiting::Writes, Db::COUNT);
@@ -182,7 +183,7 @@ impl Node {
     }
 }
 
-/// Client operations on database 2 that first fetch the key's record from another member.
+/// Client operations on the eventual database that first fetch the key's record from another member.
 impl Node {
     pub(crate) fn run_relays(&mut self, now: Now) {
         let timeout = self.setup.timing.request;
@@ -220,7 +221,7 @@ impl Node {
     }
 }
 
-/// Databases 1 and 2 with several shards.
+/// The weaker databases with several shards.
 impl Node {
     /// Called when this node's disk or a peer shows that the cluster has shards. The node may not have the shard state
     /// yet.
@@ -229,8 +230,8 @@ impl Node {
         self.levels.iter_mut().for_each(|levels| levels.warn());
     }
 
-    /// Runs the shard logic of databases 1 and 2 before the databases do their work of this turn. Logs the shard state
-    /// change that it asks for, if any.
+    /// Runs the shard logic of the weaker databases before the databases do their work of this turn. Logs the shard
+    /// state change that it asks for, if any.
     pub(crate) fn begin_turn_of_levels(&mut self, now: Now) {
         if self.shards.as_mut().is_some_and(|shards| shards.take_held_up()) {
             self.postpone_for_any_node(now);
@@ -251,7 +252,7 @@ impl Node {
         });
     }
 
-    /// Runs the shard logic of databases 1 and 2 after the databases have done their work of this turn, and delivers
+    /// Runs the shard logic of the weaker databases after the databases have done their work of this turn, and delivers
     /// its replies.
     pub(crate) fn end_turn_of_levels(&mut self, now: Now) {
         self.with_levels(now, Levels::end_turn);

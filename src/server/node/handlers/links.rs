@@ -271,7 +271,7 @@ impl Node {
     }
 }
 
-/// The stream of databases 1 and 2 on the link that this node has dialed.
+/// The stream of the weaker databases on the link that this node has dialed.
 impl Node {
     /// Resumes the session that the peer remembers, or starts a new one. Returns whether it is resumed.
     fn begin_stream(

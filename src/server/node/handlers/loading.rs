@@ -73,7 +73,7 @@ impl<'a> Replaying<'a> {
         data
     }
 
-    /// Frees the expired values of databases 1 and 2, now and in all further entries. The log has every one of them,
+    /// Frees the expired values of the weaker databases, now and in all further entries. The log has every one of them,
     /// however few there were at a time. No peer has confirmed the clock yet, so this waits until they don't fit.
     #[cold]
     pub fn leave_out_expired(&mut self) {

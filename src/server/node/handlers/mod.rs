@@ -11,7 +11,7 @@
 //! | `membership` | membership changes, and requests to transfer the leadership |
 //! | `numbering` | opening the database numbers 1 and 2 |
 //! | `shards` | the links to other shards, the requests for their strong databases, and the catalog that they share |
-//! | `leaderless` | the operations on databases 1 and 2 |
+//! | `leaderless` | the operations on the weaker databases |
 //! | `users` | changes of users, and the users in the log |
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `memory` | the memory of the process, and the share of each component |

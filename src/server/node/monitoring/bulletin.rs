@@ -60,7 +60,7 @@ net::messages! {
         pub(crate) name: String as Utf8<ZONE_SIZE_MAX>,
     }
 
-    /// What a member lacks of the Raft log, and of the writes to databases 1 and 2.
+    /// What a member lacks of the Raft log, and of the writes to the weaker databases.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
     pub(crate) struct ReportedLag {
         /// Only a leader knows the entries of the log.

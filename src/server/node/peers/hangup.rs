@@ -15,7 +15,7 @@ pub(crate) enum Hangup {
     Malformed(FrameError),
     /// The peer's cluster has formed without this node's restored directory.
     NotRestored,
-    /// A frame about databases 1 and 2 is refused.
+    /// A frame about the weaker databases is refused.
     Leaderless(PeerError),
     /// A message about the strong databases is refused, for this reason.
     Strong(&'static str),

@@ -101,7 +101,7 @@ impl Peers {
 
 /// Frames.
 impl Peers {
-    /// Returns what databases 1 and 2 need to know of the links. `votes` is whether this node votes.
+    /// Returns what the weaker databases need to know of the links. `votes` is whether this node votes.
     #[inline]
     pub(crate) fn connectivity(&self, votes: bool) -> Connectivity {
         let mut links = Connectivity { votes, ..Connectivity::default() };
@@ -119,7 +119,7 @@ impl Peers {
         links
     }
 
-    /// Queues the frames that databases 1 and 2 have for the peers.
+    /// Queues the frames that the weaker databases have for the peers.
     #[inline]
     pub(crate) fn take_outputs(&mut self, replica: &mut Replica, links: &mut Links) {
         while let Some(output) = replica.poll_output() {

@@ -122,7 +122,7 @@ impl Peer {
         self.long_turn.filter(|turn| now < turn.until)
     }
 
-    /// Returns the stream of databases 1 and 2 with this peer.
+    /// Returns the stream of the weaker databases with this peer.
     pub(crate) fn stream<'r>(&self, replica: &'r Replica) -> &'r Stream {
         replica.stream(self.id).expect("each peer has a stream")
     }

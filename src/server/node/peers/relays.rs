@@ -1,4 +1,4 @@
-//! Operations in database 2 on a learner that does not have the data yet.
+//! Operations in the eventual database on a learner that does not have the data yet.
 //!
 //! The learner fetches the key's record from a member, and then executes the operation itself. So clients read their
 //! own writes, because the same replica serves them before and after the learner has all data.

@@ -62,7 +62,7 @@ net::messages! {
         /// CLIENT KILL for all members of the serving node's shard. Any member accepts it.
         61 Kill { id: u64, options: &'a [u8] as Rest },
         20..=29 PubSub(request: PubSubRequest<'a>),
-        /// About databases 1 and 2. Any member accepts it.
+        /// About the weaker databases. Any member accepts it.
         40 Levels(question: levels::Question),
         /// Asks a leader that has sent [`Answer::Stamps`] for its committed libraries.
         9 Libraries,

@@ -17,7 +17,7 @@
 //! | `catalog`, `catalog_turn` | the users and scripts of the whole cluster; their part of a turn |
 //! | `libraries` | the copies of the first shard's libraries of functions |
 //! | `survey` | the members' counts of requests that would fail with a second shard |
-//! | `levels` | all that concerns databases 1 and 2 |
+//! | `levels` | all that concerns the weaker databases |
 //! | `planner` | the changes of the assignment that follow from what the shards report |
 //! | `rollback_check` | the comparison of a leader's shard state with what the other shards report |
 //! | `rollback_state`, `rollback` | what is known of shards that were rolled back, and what is done about them |

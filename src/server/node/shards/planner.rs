@@ -33,7 +33,7 @@ pub(super) struct Planner<'a> {
     /// Whether a node has just been busy, so that this one may not have had time to reach a joining cluster.
     pub(super) was_busy_lately: bool,
     pub(super) shard_links: &'a ShardLinks,
-    /// The newest known owners of the strong databases, and of databases 1 and 2.
+    /// The newest known owners of the strong databases, and of the weaker databases.
     pub(super) owners: [&'a Owners; 2],
     /// This node's state.
     pub(super) own: &'a State,

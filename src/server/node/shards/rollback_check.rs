@@ -22,7 +22,7 @@ pub(super) struct Comparison<'a> {
     pub(super) is_complete: bool,
 }
 
-/// A group of databases with its own slot owners: the strong databases, or databases 1 and 2 (`Levels`).
+/// A group of databases with its own slot owners: the strong databases, or the weaker databases (`Levels`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DatabaseGroup {
     Strong,

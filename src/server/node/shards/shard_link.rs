@@ -77,7 +77,7 @@ struct Connection {
     /// already be a shard that it has a link to: two links with the same ID would close each other. Once the cluster
     /// has become the intended shard, the node reconnects with its real ID.
     is_probe: bool,
-    /// Number of unanswered batches for databases 1 and 2.
+    /// Number of unanswered batches for the weaker databases.
     parts: usize,
     /// Whether the member has named another one as the leader, or is cut off. The link is then closed once `parts`
     /// is 0.
@@ -401,7 +401,7 @@ impl ShardLink {
 
     /// Whether to dial another member instead of this one, which is not the leader. A member that reaches a majority
     /// will soon name a leader, but one that is cut off never does. When all have been tried the link stays, because
-    /// even such a member serves database 2.
+    /// even such a member serves the eventual database.
     fn should_try_another(&mut self, now: Instant, state: &State, timing: &Timing) -> bool {
         if let Some(leader) = state.leader() {
             return self.search.on_named(now, leader);
@@ -497,8 +497,8 @@ impl ShardLink {
             && !matches!(self.dialer.connection(), Some(Connection { parts: 1.., .. }))
     }
 
-    /// Counts a sent batch for databases 1 and 2. The link is kept until the answer, or the batch's writes would be in
-    /// doubt.
+    /// Counts a sent batch for the weaker databases. The link is kept until the answer, or the batch's writes would be
+    /// in doubt.
     pub(super) const fn on_part_sent(&mut self) {
         if let Some(connection) = self.dialer.connection_mut() {
             connection.parts += 1;

@@ -58,7 +58,7 @@ pub(crate) struct Shards {
     /// The newest assignment and the newest slot owners known to this node.
     pub(super) assignment: Option<TargetAssignment>,
     pub(super) owners: Owners,
-    /// The newest known slot owners for databases 1 and 2, and the messages about these databases received in this
+    /// The newest known slot owners for the weaker databases, and the messages about these databases received in this
     /// turn.
     pub(super) level_owners: Owners,
     pub(super) mail: Vec<Mail>,
@@ -124,7 +124,7 @@ pub(crate) struct LocalStatus<'a> {
     pub(crate) protocol: Protocol,
     /// Another member is busy. The nodes of other shards get no Busy frames from it, so its leader tells them.
     pub(crate) has_busy_member: bool,
-    /// A shard to which keys of databases 1 and 2 can't move, and why.
+    /// A shard to which keys of the weaker databases can't move, and why.
     pub(crate) obstacle: Option<(ShardId, Obstacle)>,
 
     pub(crate) trackers: &'a Trackers,

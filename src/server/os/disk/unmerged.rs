@@ -52,7 +52,7 @@ impl UnmergedFile {
         let file = directory.open(&name, appends | OFlags::CREATE | OFlags::EXCL)?;
         directory.sync()?;
         tracing::warn!(
-            "this node has old writes of databases 1 or 2 that the other members have deleted or never \
+            "this node has old writes to the levels that the other members have deleted or never \
              had. They are removed here and saved in {0}. To restore them, overwriting newer values: \
              redis-cli -p PORT --pipe < {0}",
             directory.path().join(&name).display()

@@ -1,4 +1,5 @@
-//! A client with one key in each slot and in each of the databases 0 and 1. It has one request at a time for each key.
+//! A client with one key in each slot and in each of the strong and quorum databases. It has one request at a time for
+//! each key.
 
 use data::command::op::Answer;
 

@@ -1,4 +1,4 @@
-//! Operations on a key in database 1 or 2. The strong databases reuse the read operations.
+//! Operations on a key in a weaker database. The strong databases reuse the read operations.
 
 use super::options::{Expiry, Refusal, TimeForm, Unit};
 use base::buffer::ShortBytes;

@@ -1,5 +1,5 @@
-//! Operations on one key of database 1 or 2: the request ([`Op`]) and its result ([`Answer`]). An operation reads, sets
-//! or deletes. The caller handles versions, databases and waiting.
+//! Operations on one key of a weaker database: the request ([`Op`]) and its result ([`Answer`]). An operation reads,
+//! sets or deletes. The caller handles versions, databases and waiting.
 //!
 //! The commands of the strong databases reuse the reads, the options, and the arithmetic on times, numbers and bits.
 

@@ -95,7 +95,7 @@ pub(crate) fn numbered(tx: &Tx<'_>, number: i64) -> Result<StrongDb, CommandErro
 
 pub(crate) fn select<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let selected = Selected::of(word(args, 1), tx.caller.all_are_strong)?;
-    // A transaction in database 1 or 2 can contain only a SELECT of that same database.
+    // A transaction in a weaker database can contain only a SELECT of that same database.
     if !tx.is_leaderless() {
         tx.db = selected.usable(tx)?;
     }
@@ -122,7 +122,7 @@ pub(crate) fn flushdb<'a>(
     Ok(())
 }
 
-/// Flushes the strong databases. The client's node flushes databases 1 and 2 afterwards.
+/// Flushes the strong databases. The client's node flushes the weaker databases afterwards.
 pub(crate) fn flushall<'a>(
     tx: &mut Tx<'_>,
     args: Args<'a>,

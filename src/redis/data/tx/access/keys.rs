@@ -40,7 +40,7 @@ impl Tx<'_> {
     pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
         match self.request.hint.and_then(|hint| hint.of(bytes)) {
             Some(key) => key,
-            // The replica of database 1 or 2 hashes the key itself, and the tables are empty then.
+            // The replica of a weaker database hashes the key itself, and the tables are empty then.
             None if self.records.is_some() => Key::unhashed(bytes),
             None => self.tables.keys.key(bytes),
         }
@@ -392,9 +392,9 @@ impl Tx<'_> {
     }
 }
 
-/// Commands on database 1 or 2.
+/// Commands on a weaker database.
 impl<'a> Tx<'a> {
-    /// Whether the command runs on database 1 or 2.
+    /// Whether the command runs on a weaker database.
     #[inline(always)]
     pub(crate) const fn is_leaderless(&self) -> bool {
         self.records.is_some()
@@ -404,6 +404,6 @@ impl<'a> Tx<'a> {
     /// If the command runs on a strong database.
     #[inline(always)]
     pub(crate) const fn records(&mut self) -> &mut RecordAccess<'a> {
-        self.records.as_mut().expect("the command runs on database 1 or 2")
+        self.records.as_mut().expect("the command runs on a weaker database")
     }
 }

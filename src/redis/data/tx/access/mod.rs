@@ -57,7 +57,7 @@ pub(super) struct Before {
 /// Runs commands on the tables.
 pub struct Tx<'a> {
     tables: &'a mut Tables,
-    /// Set if the command runs on database 1 or 2 instead of the tables.
+    /// Set if the command runs on a weaker database instead of the tables.
     pub(super) records: Option<RecordAccess<'a>>,
     /// The log entry that is being built. Notes may be added between two requests.
     pub changes: &'a mut Vec<u8>,

@@ -122,7 +122,7 @@ pub enum Mode {
     Keyless,
     /// At the leader, which assigns versions above `floor`.
     Leader { floor: Version },
-    /// On database 1 or 2, as long as the request touches no key of the tables.
+    /// On a weaker database, as long as the request touches no key of the tables.
     Leaderless,
 }
 

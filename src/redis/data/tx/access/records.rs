@@ -1,4 +1,4 @@
-//! The second backing of a [`Tx`](super::Tx): database 1 or 2.
+//! The second backing of a [`Tx`](super::Tx): a weaker database.
 
 use crate::command::{
     op::{Action, Answer, Expiry, Held, Op},
@@ -6,7 +6,7 @@ use crate::command::{
 };
 use base::record::Version;
 
-/// Performs the operations of a command on database 1 or 2.
+/// Performs the operations of a command on a weaker database.
 ///
 /// The operations that a request performs depend only on its arguments, never on their answers. So a node can collect
 /// them in a first run, get the answers from other nodes, and run the request again to write its reply.

@@ -1,4 +1,4 @@
-//! Tests of the operations that commands perform in databases 1 and 2, and of the errors for invalid requests.
+//! Tests of the operations that commands perform in the weaker databases, and of the errors for invalid requests.
 
 use super::*;
 use crate::command::op::{Action, Answer, Expiry, Held, KeptOp, Op, Refusal};

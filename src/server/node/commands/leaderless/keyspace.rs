@@ -1,5 +1,5 @@
-//! The commands of databases 1 and 2 that are about all keys, or about this node's replica. They walk over the records
-//! of this node, or over the shards, and so can't be part of a transaction.
+//! The commands of the weaker databases that are about all keys, or about this node's replica. They walk over the
+//! records of this node, or over the shards, and so can't be part of a transaction.
 
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ pub(super) fn function(called: &Spec) -> Option<Function> {
     })
 }
 
-/// Whether a command reads or flushes this node's replica of database 1 or 2.
+/// Whether a command reads or flushes this node's replica of a weaker database.
 pub(in crate::commands) fn is_about_replica(called: &Spec) -> bool {
     function(called).is_some() || called.name == "flushall"
 }
@@ -70,7 +70,7 @@ pub(super) fn lack_of_majority(call: &mut Call<'_>, called: &Spec) -> Option<Ref
     call.node.cluster.unavailability().map(Refusal::new)
 }
 
-/// Fails if the client has selected database 1 or 2, and another shard serves the key.
+/// Fails if the client has selected a weaker database, and another shard serves the key.
 pub(in crate::commands) fn check_served_here<'a>(call: &mut Call<'_>, key: &[u8]) -> Outcome<'a> {
     let is_served = call.connection().db() == Db::STRONG || call.node.serves_key(call.link, key);
     if is_served { Ok(()) } else { Err(Fixed(NOT_HERE)) }

@@ -1,4 +1,4 @@
-//! Executes the requests for databases 1 and 2.
+//! Executes the requests for the weaker databases.
 //!
 //! A command on named keys runs the same function as in the strong databases, and that function performs
 //! [operations](data::command::op) on single keys. If they need no other node, the function runs once, on this node's

@@ -1,4 +1,4 @@
-//! The three things on which a command function can run in databases 1 and 2.
+//! The three things on which a command function can run in the weaker databases.
 
 use crate::{capacity::usage::UsageView, monitoring::traffic::Traffic};
 use base::{record::Db, time::Now};

@@ -1,4 +1,4 @@
-//! Runs the command functions of a request in database 1 or 2.
+//! Runs the command functions of a request in a weaker database.
 
 use crate::{Node, client::fan_out::combined_error};
 use base::{

@@ -21,8 +21,8 @@ use data::store::PREFETCH_MAX;
 /// Once an unfinished request has this many bytes, all input that arrives is appended to it, instead of one element at
 /// a time.
 const LARGE_REQUEST: usize = 64 * 1024;
-/// Maximum number of request bytes that are parsed before the connection yields to others. What these requests write
-/// to databases 1 and 2 goes into one batch of the log, whose size is limited.
+/// Maximum number of request bytes that are parsed before the connection yields to others. What these requests write to
+/// the weaker databases goes into one batch of the log, whose size is limited.
 const PARSED_AT_ONCE_MAX: usize = 8 * 1024 * 1024;
 
 /// An event on a client's connection.

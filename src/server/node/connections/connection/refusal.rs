@@ -14,8 +14,8 @@ use base::{
 };
 use data::{acl::Login, command::CommandError};
 
-/// Maximum size of an argument in databases 1 and 2, in bytes. Arguments that are not values, such as that of ECHO, may
-/// be larger than a value.
+/// Maximum size of an argument in the weaker databases, in bytes. Arguments that are not values, such as that of ECHO,
+/// may be larger than a value.
 const WEAK_BULK_SIZE_MAX: usize = 2 * VALUE_SIZE_MAX;
 /// A request of up to this many bytes is read even if the transaction is full, because it may be EXEC or DISCARD.
 const ALWAYS_READ: usize = 64 * 1024;

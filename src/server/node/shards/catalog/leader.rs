@@ -94,7 +94,7 @@ pub(in crate::shards) enum Spread {
     FirstShard,
     /// Every shard must have committed it, so that it judges requests by the new users (U4).
     AllShards,
-    /// Every member of every shard must have stored it, because each can serve database 2 alone.
+    /// Every member of every shard must have stored it, because each can serve the eventual database alone.
     AllMembers,
 }
 

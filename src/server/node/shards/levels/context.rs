@@ -1,4 +1,4 @@
-//! Borrows the parts of the node that databases 1 and 2 need when there are several shards.
+//! Borrows the parts of the node that the weaker databases need when there are several shards.
 
 use crate::{
     capacity::Capacity, connections::Connections, peers::Peers, reply_to::ReplyTo, shards::Shards,

@@ -1,4 +1,4 @@
-//! Which slots of databases 1 and 2 this node serves (S8).
+//! Which slots of the weaker databases this node serves (S8).
 
 use base::{
     probe::{Mutant, planted},

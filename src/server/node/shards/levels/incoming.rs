@@ -1,4 +1,4 @@
-//! The receiving leader's side of one attempt to move slots of databases 1 and 2. The leader deletes its old keys of
+//! The receiving leader's side of one attempt to move slots of the weaker databases. The leader deletes its old keys of
 //! the slots, stores the incoming values as new writes, and waits until each member has exactly these. The sending
 //! shard decides the outcome.
 

@@ -1,5 +1,5 @@
-//! A request on all keys of database 1 or 2. It walks through the slots, and asks whichever shard serves the next one.
-//! So each slot is covered once, even while slots move.
+//! A request on all keys of a weaker database. It walks through the slots, and asks whichever shard serves the next
+//! one. So each slot is covered once, even while slots move.
 
 use super::message::{Outcome, Task};
 use base::{

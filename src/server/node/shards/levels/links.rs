@@ -1,5 +1,5 @@
-//! The links between shards, as databases 1 and 2 use them. A *link number* is the sequence number of a link among all
-//! that this node has opened to one shard. If it has changed, what was sent may have been lost.
+//! The links between shards, as the weaker databases use them. A *link number* is the sequence number of a link among
+//! all that this node has opened to one shard. If it has changed, what was sent may have been lost.
 
 use super::message::{Answer, Question};
 use crate::shards::{Shards, message, routing_table::rollback_cause};
@@ -25,7 +25,7 @@ impl Shards {
         self.link_number(shard).zip(self.shard_links.get(&shard)?.term())
     }
 
-    /// Whether a shard has reported that it is sending or receiving slots of databases 1 and 2.
+    /// Whether a shard has reported that it is sending or receiving slots of the weaker databases.
     pub(super) fn is_moving_levels(&self, shard: ShardId) -> bool {
         self.shard_links.holding(shard).is_some_and(|holding| holding.levels.moving.is_some())
     }

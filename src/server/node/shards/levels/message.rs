@@ -1,4 +1,4 @@
-//! Messages between shards about databases 1 and 2.
+//! Messages between shards about the weaker databases.
 
 use super::walk::LEVELS;
 use base::{
@@ -128,7 +128,7 @@ pub(in crate::shards) enum Mail {
 
 /// A type of the crate `data`, within a task or an outcome.
 struct Operation;
-/// The number of database 1 or 2, and then a task.
+/// The number of a weaker database, and then a task.
 struct InDatabase;
 /// The ID of the move that follows. It is not sent, because the receiver computes it.
 struct MoveId;

@@ -1,4 +1,4 @@
-//! Databases 1 and 2 with several shards (`docs/internals/leaderless.md#with-several-shards`).
+//! The weaker databases with several shards (`docs/internals/leaderless.md#with-several-shards`).
 //!
 //! Any member of the shard that owns a slot serves it, without a leader. Other nodes relay to the member at the other
 //! end of their link. Only a slot move needs the leaders, and it needs all members too.

@@ -1,4 +1,4 @@
-//! A leader's control of the slot moves of databases 1 and 2. A shard takes part in one move at a time.
+//! A leader's control of the slot moves of the weaker databases. A shard takes part in one move at a time.
 //!
 //! All state here lasts for one term. A new leader of the sending shard aborts the attempt, and a new leader of the
 //! receiving shard waits to learn how it has ended.
@@ -46,8 +46,8 @@ pub(super) struct Mover {
     /// No attempt starts before `rests_until`, and none to a shard in `spared` before the time given there.
     rests_until: Instant,
     spared: BTreeMap<ShardId, Instant>,
-    /// The versions of the last flushes of databases 1 and 2 in this shard, and until when no slot moves, so that these
-    /// flushes can reach the other shards.
+    /// The versions of the last flushes of the weaker databases in this shard, and until when no slot moves, so that
+    /// these flushes can reach the other shards.
     flushed: (Option<[Version; 2]>, Instant),
     /// When the last attempt ended, and how many bytes it sent. The pause is computed from these each time, because the
     /// assignment's rate may change.

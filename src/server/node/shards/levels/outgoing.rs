@@ -1,6 +1,6 @@
-//! The sending leader's side of one attempt to move slots of databases 1 and 2. Once all members have reported the same
-//! digest, the leader sends the values. The other shard becomes the owner if it reports in time that all its members
-//! have them.
+//! The sending leader's side of one attempt to move slots of the weaker databases. Once all members have reported the
+//! same digest, the leader sends the values. The other shard becomes the owner if it reports in time that all its
+//! members have them.
 
 use super::{
     context::LevelsContext,

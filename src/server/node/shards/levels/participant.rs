@@ -1,6 +1,6 @@
-//! What each member does while slots of databases 1 and 2 move to or from its shard. The member accepts no requests for
-//! those slots, finishes those in progress, and then sends its leader the digest of their values, again whenever these
-//! have changed.
+//! What each member does while slots of the weaker databases move to or from its shard. The member accepts no requests
+//! for those slots, finishes those in progress, and then sends its leader the digest of their values, again whenever
+//! these have changed.
 
 use super::{
     context::LevelsContext,
@@ -25,7 +25,8 @@ const LOOK: Millis = Millis(2);
 pub(super) struct MoveParticipant {
     moving: Move,
     since: Instant,
-    /// The move is logged at or before `entry`. No operation of database 1 from `first_task` on touches its slots.
+    /// The move is logged at or before `entry`. No operation of the quorum database from `first_task` on touches its
+    /// slots.
     entry: Index,
     first_task: u64,
     count: Option<DigestInProgress>,

@@ -1,4 +1,4 @@
-//! Pending requests of this node's clients to databases 1 and 2: those that go to other shards, or must wait.
+//! Pending requests of this node's clients to the weaker databases: those that go to other shards, or must wait.
 //!
 //! The requests of one client are sent in rounds. A round gives each shard one batch (a *part*), and the
 //! next round starts when all parts are answered. The serving node accepts either all or none of a part's
@@ -53,7 +53,8 @@ struct ClientQueue {
     queue: VecDeque<Item>,
     /// Items of the current round that are left for the next one.
     left: Vec<Item>,
-    /// The number of this node's next database 1 operation at the first round. The client may have earlier ones.
+    /// The number of this node's next the quorum database operation at the first round. The client may have earlier
+    /// ones.
     first_operation: Option<u64>,
     /// Number of unanswered parts.
     open: usize,

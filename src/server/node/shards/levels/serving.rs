@@ -1,5 +1,5 @@
-//! Executes batches (*parts*) of operations on databases 1 and 2. The node starts all tasks of a part in one turn, as
-//! if its own client had sent them, and answers when the last one has finished.
+//! Executes batches (*parts*) of operations on the weaker databases. The node starts all tasks of a part in one turn,
+//! as if its own client had sent them, and answers when the last one has finished.
 
 use super::{
     context::LevelsContext,
@@ -45,7 +45,7 @@ struct ServedPart {
     requester: Requester,
     number: u64,
     outcomes: Vec<Outcome>,
-    /// Number of answers still expected from database 1.
+    /// Number of answers still expected from the quorum database.
     missing: usize,
     /// The log batch that must be durable before the outcomes are sent.
     batch: Option<Batch>,
@@ -173,7 +173,8 @@ impl ServedPart {
         Some(outcome)
     }
 
-    /// Executes an operation on one key. For database 1 the result is a placeholder, and the answer comes later.
+    /// Executes an operation on one key. For the quorum database the result is a placeholder, and the answer comes
+    /// later.
     fn operate(
         &mut self,
         context: &mut LevelsContext<'_>,

@@ -1,4 +1,4 @@
-//! The combined sharding state of databases 1 and 2, and its work in each turn.
+//! The combined sharding state of the weaker databases, and its work in each turn.
 
 use super::{
     context::LevelsContext,
@@ -147,7 +147,7 @@ impl Levels {
         self.mover.obstacle
     }
 
-    /// Handles the answer of database 1 to task `index` of a part that this node executes.
+    /// Handles the answer of the quorum database to task `index` of a part that this node executes.
     pub(crate) fn on_served(&mut self, part: u32, index: u16, answer: op::Answer<'static>) {
         self.served_parts.on_answer(part, index, answer);
     }

@@ -1,4 +1,4 @@
-//! An incremental scan of all records that databases 1 and 2 have in some slots, one slice per turn.
+//! An incremental scan of all records that the weaker databases have in some slots, one slice per turn.
 
 use base::time::Now;
 use base::{

@@ -1,5 +1,5 @@
-//! Tests that the deferred replies of databases 1 and 2 are sent in the order of their requests, in whatever order they
-//! are supplied.
+//! Tests that the deferred replies of the weaker databases are sent in the order of their requests, in whatever order
+//! they are supplied.
 //!
 //! The key of each request tells the mock server what to do: `GET now` is answered at once, `GET wait2` when two
 //! checkpoints are complete, and `GET later` when the test supplies the reply. Each reply consists of the request's
