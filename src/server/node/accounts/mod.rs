@@ -581,8 +581,10 @@ impl Accounts {
                 // Outside the first shard, the password file is that of the first shard's leader.
                 let shared =
                     self.catalog.as_ref().and_then(|it| User::with_rules(name, &it.initial).ok());
-                user =
-                    user.with_file_password(rules, shared.as_ref().unwrap_or(self.users.initial()));
+                user = user.with_file_password(
+                    rules,
+                    shared.as_ref().unwrap_or_else(|| self.users.initial()),
+                );
             }
             self.users.put(user);
         } else {
