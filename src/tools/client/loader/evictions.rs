@@ -17,7 +17,7 @@ use tool::{
 };
 
 use super::{
-    destination::Destination,
+    Destination,
     pipeline::{CHECKED_KEYS_MAX, Pipeline},
 };
 use crate::{ConnectOptions, Connection, Retry, Target, Value, members_by_shard};

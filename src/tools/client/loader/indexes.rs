@@ -8,7 +8,7 @@ use tool::{
     output::{display_key, escape_controls},
 };
 
-use super::{destination::Destination, pipeline::Pipeline};
+use super::{Destination, pipeline::Pipeline};
 use crate::{Value, elements};
 
 pub struct IndexWriter<'a> {

@@ -23,8 +23,7 @@ use tool::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    chunks,
-    destination::Destination,
+    Destination, chunks,
     parts::{Parted, Unreadable},
 };
 use crate::{
