@@ -276,6 +276,21 @@ fn no_fencing_token_falls_after_a_restore_or_an_import() {
 }
 
 #[test]
+fn no_fencing_token_falls_if_a_backup_is_restored_into_a_directory_again() {
+    let old = Nodes::start(1);
+    let (file, mut token) = (path(&old, "backup"), lowest_new_version(&old));
+    run(&["backup", "--from", &address(&old), &file]);
+    for _ in 0..6 {
+        let mut new = Nodes::prepare(1, &[]);
+        run(&["restore", &file, "--data", &new.directory(0).display().to_string()]);
+        new.start_all();
+        let next = lowest_new_version(&new);
+        assert!(next > token, "{next} after {token}");
+        token = next;
+    }
+}
+
+#[test]
 fn a_user_who_may_not_raise_the_versions_fails_only_if_they_are_lower() {
     let nodes = Nodes::start(1);
     let [foreign, own] = ["foreign", "own"].map(|name| path(&nodes, name));

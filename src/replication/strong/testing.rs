@@ -83,7 +83,7 @@ impl Member {
             if first.log().raft.leads().is_some() { (first, second) } else { (second, first) };
         let (log, store) = (&mut leader.replicator.log, Store::new(SLOTS, 1, 1));
         let (mut importer, mut entry) = (Importer::new(log.import(), Version::NONE), Vec::new());
-        let import = importer.write(&store, log.raft.term(), &mut leader.rng, &mut entry);
+        let import = importer.write(&store, (log.raft.term(), 0), &mut leader.rng, &mut entry);
         Note::Import(import).encode(&mut entry);
         log.note_time(&mut entry);
         log.raft.propose(entry, usize::MAX);

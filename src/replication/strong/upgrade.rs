@@ -28,6 +28,11 @@ const ABOVE_OLD: u64 = 1 << 48;
 /// Number of values from which the version base is randomly chosen, so that two clusters don't give the same version to
 /// different data.
 const BASES: u64 = 1 << 32;
+/// By how much the high half of a restored cluster's first version grows with each millisecond of the wall clock. A
+/// later restore takes that half as its term, which then still fits into the float of a metric.
+const RESTORED_PER_MS: u64 = 1 << 12;
+/// If a backup is ahead of that clock, the base grows by one in this many milliseconds, which outruns all elections.
+const BASE_STEP_MS: u64 = 16;
 
 /// The progress of the import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -94,7 +99,7 @@ impl Importer {
     pub(crate) fn write(
         &mut self,
         old: &Store,
-        term: Term,
+        (term, wall_ms): (Term, u64),
         rng: &mut Rng,
         entry: &mut Vec<u8>,
     ) -> Import {
@@ -110,13 +115,49 @@ impl Importer {
             self.slot += u32::from(rest.is_none());
         }
         self.is_done = self.slot >= old.slots();
-        let version_base = if self.is_done { self.version_base(term, rng) } else { 0 };
+        let version_base = if self.is_done { self.version_base(term, wall_ms, rng) } else { 0 };
         Import { next_slot: self.slot, version_base }
     }
 
-    fn version_base(&self, term: Term, rng: &mut Rng) -> u64 {
+    /// A restored cluster, whose term is the high half of its backup's version, goes by the wall clock. So its versions
+    /// also exceed those of clusters that were restored earlier from that backup, or from another of the same cluster.
+    fn version_base(&self, term: Term, wall_ms: u64, rng: &mut Rng) -> u64 {
         let highest = (self.highest.to_bits() >> 64) as u64;
         let above = if highest < term.0 { 0 } else { highest.saturating_add(ABOVE_OLD) };
-        above.saturating_add(BASES + rng.below(BASES))
+        if term.0 < BASES {
+            return above.saturating_add(BASES + rng.below(BASES));
+        }
+        let random = rng.below(RESTORED_PER_MS);
+        let by_clock = wall_ms.saturating_mul(RESTORED_PER_MS).saturating_add(random);
+        let least = BASES + wall_ms / BASE_STEP_MS + random % BASE_STEP_MS;
+        above.saturating_add(least).max(by_clock.saturating_sub(term.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    /// Returns the high half of the first version of a cluster that is restored from a backup with this high half.
+    fn restored(backup: u64, wall_ms: u64, rng: &mut Rng) -> u64 {
+        let importer =
+            Importer::new(Import::default(), Version::from_bits(u128::from(backup) << 64));
+        importer.version_base(Term(backup + 1), wall_ms, rng) + backup + 1
+    }
+
+    #[test]
+    fn a_later_restore_begins_above_an_earlier_one() {
+        let rng = &mut Rng::new(1);
+        for backup in [BASES + 5, NOW_MS * RESTORED_PER_MS, 1 << 60] {
+            let mut last = backup + BASES;
+            for round in 0..100 {
+                // Each backup is older by one election, and each cluster has had ten more.
+                let first = restored(backup + 100 - round, NOW_MS + round * 1000, rng);
+                assert!(first > last + 10, "backup {backup}, round {round}");
+                last = first;
+            }
+        }
     }
 }

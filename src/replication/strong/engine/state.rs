@@ -278,13 +278,14 @@ impl Engine {
 
     /// Appends the next import entry, unless too much of the log is uncommitted or not durable. `highest` is a version
     /// at or above all that this node has promised or has in its tables.
-    pub fn import_next(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
+    pub fn import_next(&mut self, store: &Store, highest: Version, wall_ms: u64, rng: &mut Rng) {
         let log = &mut self.replicator.log;
         let has_room = log.unsettled_size() <= log.limits.entries_window;
         let Some(leader) = self.leader.as_mut().filter(|_| has_room) else { return };
         let importer = leader.importer.get_or_insert_with(|| Importer::new(log.import(), highest));
         let mut entry = Vec::new();
-        Note::Import(importer.write(store, leader.term, rng, &mut entry)).encode(&mut entry);
+        Note::Import(importer.write(store, (leader.term, wall_ms), rng, &mut entry))
+            .encode(&mut entry);
         log.note_time(&mut entry);
         log.raft.propose(entry, usize::MAX);
     }

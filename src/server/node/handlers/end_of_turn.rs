@@ -448,7 +448,7 @@ impl Node {
         }
         self.note_links();
         if self.strong.imports() && self.votes() {
-            self.run_import();
+            self.run_import(now);
         }
         self.capacity.usage.follow_policy(now.mono, self.setup.settings.policy.order);
         self.capacity.usage.take_unsent(|keys| {
@@ -529,7 +529,7 @@ impl Node {
 
     /// On a leader, imports the old (pre-Raft) table into the log. It first merges the tables of at least one member of
     /// every majority, so that the result has every acknowledged write.
-    fn run_import(&mut self) {
+    fn run_import(&mut self, now: Now) {
         let heard = self.strong.log().acknowledging_followers().among(self.peers.voting());
         let is_shown = |stream: &&Stream| stream.old_table() == OldTableMerged::Whole;
         let shown: Votes = self.replica.streams().filter(is_shown).map(Stream::id).collect();
@@ -538,7 +538,12 @@ impl Node {
             || self.strong.log().import().next_slot >= self.setup.slots;
         if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
             let highest = self.replica.old.highest().max(self.tables.version());
-            return self.strong.import_next(&self.replica.store, highest, &mut self.rng);
+            return self.strong.import_next(
+                &self.replica.store,
+                highest,
+                now.wall_ms,
+                &mut self.rng,
+            );
         }
         for peer in self.peers.iter_mut().filter(|peer| heard.contains(peer.id)) {
             if peer.stream(&self.replica).old_table() == OldTableMerged::No {

@@ -282,7 +282,7 @@ impl Cluster {
             engine.replicator.on_written(self.now.mono, &mut self.rng);
         }
         if engine.imports() {
-            engine.import_next(&Store::new(SLOTS, 1, 1), tables.version(), &mut self.rng);
+            engine.import_next(&Store::new(SLOTS, 1, 1), tables.version(), 0, &mut self.rng);
         }
         self.with(at, Engine::end_turn);
         let Member { engine, disk, written_at, .. } = &mut self.members[at];
