@@ -22,9 +22,11 @@ Examples:
 Each side is a Redis, a Valkey, any node of a Redis Cluster, or nodes of a quorate cluster. A may
 also be a Sentinel. Both are only read, and may take writes meanwhile. Whatever does not match is
 read again, and is a difference if it still does not match after one side has kept it unchanged for
-the time of --wait. Keys that keep changing on both sides are listed, but are not differences.
+the time of --wait. Keys that keep changing on both sides are listed, and the last
+line then says undecided.
 
-The exit code is 0 if the sides are equal, 1 if they differ, and 2 if they could not be compared.
+The exit code is 0 if no difference was found, 1 if one was, and 2 if the sides could not be
+compared.
 
 The login flags, their variables and --config apply to B, and the --source flags to A. If A is a
 rediss:// URL without TLS flags of its own, it uses those of B, but not their variables.

@@ -212,6 +212,8 @@ fn a_strict_comparison_fails_on_keys_that_keep_changing() {
     });
     assert_eq!(compare.wait().code(), Some(2));
     wait_until("the reason", || compare.logged().contains("kept changing: 1"));
+    let last_line = "\nundecided: 1 kept changing, and the rest is equal\n";
+    wait_until("the last line", || compare.printed().ends_with(last_line));
 }
 
 #[test]

@@ -159,7 +159,13 @@ impl fmt::Display for Report {
                 write!(f, "{label:<12}{tally}")?;
             }
         }
-        writeln!(f, "{}", if self.is_equal() { "equal" } else { "different" })
+        match self.changing.total() {
+            _ if !self.is_equal() => writeln!(f, "different"),
+            0 => writeln!(f, "equal"),
+            total => {
+                writeln!(f, "undecided: {} kept changing, and the rest is equal", count(total))
+            }
+        }
     }
 }
 
