@@ -59,6 +59,24 @@ fn it_needs_no_password_file_and_saves_all_databases_while_a_node_is_down() {
 }
 
 #[test]
+fn the_alert_learns_of_a_first_run_that_fails() {
+    let nodes = Nodes::start(1);
+    let root = nodes.data.path();
+    let folder = root.join("var/lib/prometheus/node-exporter");
+    fs::create_dir_all(&folder).unwrap();
+    let run = |settings: &str| {
+        let code = run_job(root, settings).0;
+        let line = fs::read_to_string(folder.join("quorate.prom")).unwrap();
+        (code == Some(0), line.trim().split_once(' ').unwrap().1.parse::<u64>().unwrap())
+    };
+    let unreachable = "no such setting";
+    assert_eq!(run(unreachable), (false, 0));
+    let (is_saved, time) = run(&format!("port = {}", nodes.ports[0]));
+    assert!(is_saved && time > 0);
+    assert_eq!(run(unreachable), (false, time));
+}
+
+#[test]
 fn it_takes_the_password_and_tls_from_the_settings() {
     let nodes = Nodes::prepare(1, &[]);
     let (root, port) = (nodes.data.path(), nodes.ports[0]);
