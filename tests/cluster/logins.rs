@@ -128,16 +128,16 @@ fn a_session_asks_for_the_password_and_logs_in_again() {
     session.exp_string("[1]> ").expect("a prompt");
     session.send_line(&format!("AUTH '{PASSWORD}'")).expect("it reads");
     session.exp_string("OK").expect("the password is right");
-    session.exp_string("[quorum]> ").expect("a prompt");
+    session.exp_string("[1]> ").expect("a prompt");
     let mut client = nodes.client(0);
     assert_eq!(client.ask(&format!("AUTH '{PASSWORD}'")), "OK");
     assert_eq!(client.ask("CLIENT KILL TYPE normal SKIPME yes"), "1");
     session.send_line("PING").expect("it reads");
     session.exp_string("no answer").expect("the connection is lost");
-    session.exp_string("[quorum]> ").expect("it has connected again");
+    session.exp_string("[1]> ").expect("it has connected again");
     session.send_line("PING").expect("it reads");
     session.exp_string("PONG").expect("it has logged in again");
-    session.exp_string("[quorum]> ").expect("a prompt");
+    session.exp_string("[1]> ").expect("a prompt");
     session.send_line("exit").expect("it reads");
     session.exp_eof().expect("it ends");
 }

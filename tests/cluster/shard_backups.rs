@@ -233,7 +233,7 @@ fn the_directory_of_a_shard_is_a_part_without_the_keys_that_are_on_their_way() {
     let tag = (0..).map(|number| format!("{{{number}}}")).find(is_first_to_move).unwrap();
     let mut table = fill(&first, 1000);
     table.extend(fill_with(&first, 0, &tag, 1000));
-    table.extend(fill_with(&first, 2, "eventual", 20));
+    table.extend(fill_with(&first, "eventual", "eventual", 20));
     // The first slice of the first move arrives, and the rest would take hours.
     assert_eq!(first.client(0).ask("SHARDS BALANCE 1"), "OK");
     first.client(0).ask(&format!("SHARDS ADD localhost:{}", second.ports[0]));
