@@ -60,12 +60,16 @@ fn a_cluster_grows_and_shrinks_without_errors_and_removed_nodes_return() {
     fleet.restart(all[4]);
     wait_for_reason(all[4], "idles");
 
+    let before = fleet.directory(all[3]).join("removed");
+    fs::create_dir(&before).expect("it is the first removal");
+    fs::write(before.join("log"), "of an earlier removal").expect("it is ours");
     set(&all);
     wait_for_members(&all);
     assert_eq!(id_of(all[3], all[0]), 5);
     for written in &traffic.verify(&all)[..2] {
         assert_eq!(written.failures, [""; 0]);
     }
+    assert!(fleet.directory(all[3]).join("removed-1/log").exists());
     let (earlier, file) = (fleet.directory(all[3]).join("removed"), folder.path().join("backup"));
     let saved = quorate(&["backup".as_ref(), earlier.as_os_str(), file.as_os_str()]);
     assert_eq!(saved.code, Some(0), "{}", saved.stderr);

@@ -129,8 +129,9 @@ impl Directory {
         }
     }
 
-    /// Moves the data of a removed member to a subfolder, in place of any earlier such data, and deletes its history.
-    /// Returns that folder. If this is interrupted, the identity file is still there, and it can be repeated.
+    /// Moves the data of a removed member to a subfolder, and deletes its history. The folder of an earlier removal
+    /// gets a number. Returns the new folder. If this is interrupted, the identity file is still there, and it can be
+    /// repeated.
     pub fn set_aside(&mut self) -> Result<PathBuf, DiskError> {
         self.check_path()?;
         let path = self.path().to_owned();
@@ -147,7 +148,9 @@ impl Directory {
             File::open(identity)?.sync_all()?;
             sync_directory(&unfinished)?;
             if folder.exists() {
-                fs::remove_dir_all(&folder)?;
+                let mut numbered = (1..=u32::MAX).map(|at| path.join(format!("{REMOVED}-{at}")));
+                let free = numbered.find(|it| !it.exists()).ok_or(ErrorKind::AlreadyExists)?;
+                fs::rename(&folder, free)?;
             }
             fs::rename(&unfinished, &folder)
         };
