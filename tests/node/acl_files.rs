@@ -112,6 +112,41 @@ fn a_new_cluster_is_never_open_and_keeps_its_first_logins() {
 }
 
 #[test]
+fn a_file_with_only_comments_removes_users_only_after_another_file() {
+    let mut three = founded_with("# a placeholder");
+    assert_eq!(three.ask(1, "ACL SETUSER joe"), "+OK");
+    restart_all(&mut three, "# a placeholder");
+    three.cluster.advance(Millis(3000));
+    assert_eq!(users(&mut three), "default joe");
+
+    let mut three = founded_with(ANN);
+    change(&mut three, 1, "# nobody");
+    assert_eq!(users(&mut three), "default");
+}
+
+#[test]
+fn the_passwords_of_a_removed_line_for_the_default_user_end() {
+    for (command, wanted) in [("-flushall", [false, true, false]), (">own", [false, false, true])] {
+        let mut three = founded_with(&format!("user default on >line ~* +@all\n{ANN}"));
+        for node in 0..3 {
+            three.cluster.drive(node).expect("it is up").0.set_password(b"file");
+        }
+        assert_eq!(three.ask(1, &format!("AUTH line\r\nACL SETUSER default {command}")), "+OK +OK");
+        change(&mut three, 1, ANN);
+        let accepted =
+            ["line", "file", "own"].map(|it| three.ask(2, &format!("AUTH {it}")) == "+OK");
+        assert_eq!(accepted, wanted, "{command}");
+    }
+}
+
+#[test]
+fn there_is_nothing_to_load_without_a_file() {
+    let mut three = Three::new();
+    assert!(three.ask(1, "ACL LOAD").contains("not configured to use an ACL file"));
+    assert_eq!(three.ask(1, "ACL SAVE"), "+OK");
+}
+
+#[test]
 fn only_a_changed_file_applies_at_a_start_and_before_any_client() {
     let mut three = founded_with(ANN);
     assert_eq!(three.ask(1, "ACL SETUSER joe"), "+OK");
@@ -123,6 +158,7 @@ fn only_a_changed_file_applies_at_a_start_and_before_any_client() {
         (ANN, "ann default joe"),
         ("", "ann default joe"),
         (BOB, "bob default"),
+        ("# nobody", "default"),
         (ANN, "ann default"),
     ] {
         restart_all(&mut three, text);

@@ -15,6 +15,10 @@ use base::shards::{CATALOG_SIZE_MAX, Catalog, USERS_SIZE_MAX, is_user};
 const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL SETUSER, and users outlive a \
     restart; first create one, as in ACL SETUSER admin on >password ~* +@all";
 
+/// The key of the entry with the rules that the ACL file in force has for the default user. It is the creation key of a
+/// name that no user can have, so it is copied wherever the users are.
+const DEFAULT_LINE_KEY: &[u8] = b"default line\0";
+
 /// A change of users that a client has requested.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Edit {
@@ -74,8 +78,9 @@ impl Edit {
 }
 
 impl<'a> EditTarget<'a> {
-    /// Returns the updates after which the users are those of `file`. The default user stays as it is if the file has
-    /// no line for it. No administrator need remain, because the file can be changed again.
+    /// Returns the updates after which the users are those of `file`. If the file has no line for the default user,
+    /// that user only loses the passwords of an earlier line. No administrator need remain, because the file can be
+    /// changed again.
     ///
     /// # Errors
     /// The error reply, if the users would exceed their limit.
@@ -86,6 +91,7 @@ impl<'a> EditTarget<'a> {
         let changed = file.users().filter(|(name, rules)| self.users.value(name) != Some(rules));
         let mut updates = Vec::from_iter(dropped.map(|name| (name, None)));
         updates.extend(changed.map(|(name, rules)| (name, Some(rules.to_vec()))));
+        updates.extend(self.follow_default_line(file));
         let (mut before, mut after) = (0, 0);
         for (name, rules) in &updates {
             before += self.users.value(name).map_or(0, |rules| Catalog::user_size(name, rules));
@@ -93,6 +99,28 @@ impl<'a> EditTarget<'a> {
         }
         self.check_growth(after.saturating_sub(before))?;
         Ok(updates)
+    }
+
+    /// Returns the updates that record the file's line for the default user, or that follow from its removal. A default
+    /// user that is left without a password follows the password file again.
+    fn follow_default_line(&self, file: &AclFile) -> Vec<Update<'a>> {
+        let (earlier, line) = (self.users.value(DEFAULT_LINE_KEY), file.rules(DEFAULT_USER));
+        let mut updates = Vec::new();
+        if earlier != line {
+            updates.push((DEFAULT_LINE_KEY, line.map(<[u8]>::to_vec)));
+        }
+        let has_own = self.users.value(DEFAULT_USER).is_some_and(|it| !follows_password_file(it));
+        if let Some(earlier) = earlier.filter(|_| line.is_none() && has_own)
+            && let Ok(earlier) = User::with_rules(DEFAULT_USER, earlier)
+        {
+            let mut user = self.user(DEFAULT_USER);
+            let had_any = !user.passwords.is_empty();
+            user.passwords.retain(|hash| !earlier.passwords.contains(hash));
+            let follows = user.passwords.is_empty() && (had_any || earlier.takes_any_password());
+            let rules = if follows { following_password_file(&user.rules()) } else { user.rules() };
+            updates.push((DEFAULT_USER, Some(rules)));
+        }
+        updates
     }
 
     fn set(&self, name: &[u8], rules: &[Box<[u8]>]) -> Result<Vec<u8>, String> {

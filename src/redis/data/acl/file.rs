@@ -30,6 +30,8 @@ pub struct AclFile {
     /// Comments, spacing and the order of the lines don't count.
     digest: u128,
     users: Arc<RulesByName>,
+    /// Whether the text has comments and no user. Other nodes are not told.
+    has_only_comments: bool,
 }
 
 type RulesByName = BTreeMap<Box<[u8]>, Box<[u8]>>;
@@ -60,7 +62,8 @@ impl AclFile {
             }
             lines.push((number, resolved));
         }
-        Self::of_users(lines)
+        let has_only_comments = lines.is_empty() && !text.trim_ascii().is_empty();
+        Ok(Self { has_only_comments, ..Self::of_users(lines)? })
     }
 
     /// Builds the users from the number of each line, and its words after `user`.
@@ -87,7 +90,7 @@ impl AclFile {
             let hash = Sha256::digest(words.join(&0));
             digest ^= Fields::of(&hash).u128().expect("the hash has 32 bytes");
         }
-        Ok(Self { digest, users: Arc::new(users) })
+        Ok(Self { digest, users: Arc::new(users), has_only_comments: false })
     }
 
     #[must_use]
@@ -98,6 +101,12 @@ impl AclFile {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.users.is_empty()
+    }
+
+    /// Whether the file has neither a user nor a comment, as in the moment in which an editor rewrites it.
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        self.users.is_empty() && !self.has_only_comments
     }
 
     /// Returns the name and the [stored rules](User::rules) of each user.
@@ -131,7 +140,7 @@ impl AclFile {
             }
             users.insert(name.into(), rules.into());
         }
-        Some(Self { digest, users: Arc::new(users) })
+        Some(Self { digest, users: Arc::new(users), has_only_comments: false })
     }
 }
 

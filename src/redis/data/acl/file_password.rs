@@ -36,7 +36,7 @@ pub(super) fn follows_after<'a>(
     let copied = words.clone().skip_while(|word| is(word, "reset"));
     let mut passwords = copied.clone().skip(2).filter(|word| sets_password(word));
     let has_mark = copied.take(2).eq(mark)
-        && passwords.next().is_some_and(|word| word.starts_with(b"#") || is(word, "nopass"))
+        && passwords.next().is_none_or(|word| word.starts_with(b"#") || is(word, "nopass"))
         && passwords.next().is_none();
     name == DEFAULT_USER && (has_mark || (followed && !words.into_iter().any(sets_password)))
 }

@@ -141,12 +141,13 @@ impl AclFiles {
         if self.is_replacing(logged) {
             return true;
         }
-        let Some(own) = self.content() else { return false };
-        FileHistory::of(logged.users()).would_apply(me, own.digest())
+        let history = FileHistory::of(logged.users());
+        let own = self.own.as_ref().filter(|own| counts(own, history.current()));
+        own.is_some_and(|own| history.would_apply(me, own.digest()))
     }
 
-    /// Writes this node's record if it is outdated. A file without users may be half written, so it counts only after
-    /// ACL LOAD or ACL SAVE.
+    /// Writes this node's record if it is outdated. A file that does not [count](counts) by itself does so after ACL
+    /// LOAD or ACL SAVE.
     pub(crate) fn report(
         &mut self,
         now: Now,
@@ -165,7 +166,7 @@ impl AclFiles {
             self.differs_since.get_or_insert(now.mono);
         }
         let stored = read(&replica.store, replica.me()).map(|(report, _)| report.digest);
-        if stored != Some(own.digest()) && (!own.is_empty() || is_in_force || self.is_saved) {
+        if stored != Some(own.digest()) && (counts(own, current) || is_in_force || self.is_saved) {
             if replica.write_refusal().is_some() {
                 return;
             }
@@ -215,6 +216,12 @@ impl AclFiles {
             *caller = caller.filter(|caller| caller.0 != link);
         }
     }
+}
+
+/// Whether a file is applied without a command, if the content with the digest `current` is in force. A blank file may
+/// be half written. One that has only comments removes the users of an earlier file, and is otherwise a placeholder.
+fn counts(file: &AclFile, current: Option<u128>) -> bool {
+    !file.is_empty() || (!file.is_blank() && current.is_some())
 }
 
 /// Whether a file would change the users.

@@ -16,6 +16,8 @@ const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
 /// How many entries ACL LOG shows if no number is given, as in Redis.
 const LOG_COUNT: usize = 10;
+const NO_FILE: &str =
+    "ERR This Redis instance is not configured to use an ACL file; start it with acl-file";
 
 pub(super) fn cat<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let Some(category) = optional_word(args)? else {
@@ -153,9 +155,12 @@ fn change_users(call: &mut Call<'_>, edit: Edit) {
     call.node.change_users(call.now, caller, edit, None);
 }
 
-/// Without a file, ACL LOAD and ACL SAVE only wait for the disk, because users are stored when they are set.
+/// Without a file, ACL LOAD fails. ACL SAVE only waits for the disk, because users are stored when they are set.
 fn use_file<'a>(call: &mut Call<'_>, command: AclCommand, reply: Reply<'_, '_>) -> Outcome<'a> {
     if call.node.clients.accounts.acl_files.path().is_none() {
+        if command == AclCommand::Load {
+            return Err(Fixed(NO_FILE));
+        }
         call.wait_for_log();
         return ok(reply);
     }

@@ -237,7 +237,7 @@ impl Node {
 
 /// The users and keyspace events that a node's settings declare: the methods that drivers call.
 impl Node {
-    /// Gives a starting node the users of its ACL file. Without a `path`, ACL LOAD and ACL SAVE do nothing.
+    /// Gives a starting node the users of its ACL file. Without a `path`, ACL LOAD fails and ACL SAVE does nothing.
     pub fn set_acl_file(&mut self, now: Now, path: Option<PathBuf>, file: AclFile) {
         self.clients.accounts.acl_files = AclFiles::new(path, file.clone());
         self.clients.accounts.admission.await_acl_file();

@@ -213,7 +213,7 @@ impl Worker {
         if paths != self.acl_files.paths() {
             self.acl_files = WatchedFiles::unloaded(paths);
         }
-        if self.has_had_users && outcome.as_ref().is_ok_and(AclFile::is_empty) {
+        if self.has_had_users && outcome.as_ref().is_ok_and(AclFile::is_blank) {
             outcome =
                 Err(format!("{} has no user; if that is intended, send ACL LOAD", path.display()));
         }
