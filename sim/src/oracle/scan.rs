@@ -250,12 +250,14 @@ struct Known<'h> {
     /// When a client first tried to delete each key.
     gone_us: BTreeMap<(u8, &'h [u8]), u64>,
     flushed_us: BTreeMap<u8, u64>,
-    /// By [`holder`]: the time from which it is known to have each key, unless something deletes it.
-    there_us: BTreeMap<(u8, Option<usize>), BTreeMap<&'h [u8], u64>>,
+    /// By holder: the time from which it is known to have each key, unless something deletes it.
+    there_us: BTreeMap<Holder, BTreeMap<&'h [u8], u64>>,
 }
 
-/// Returns the database of a request, and its node unless all nodes must answer alike.
-fn holder(entry: &Entry) -> (u8, Option<usize>) {
+/// A database, and a node unless all nodes must answer alike.
+type Holder = (u8, Option<usize>);
+
+fn holder(entry: &Entry) -> Holder {
     (entry.db, (entry.db != 0).then_some(entry.node))
 }
 
