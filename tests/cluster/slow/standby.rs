@@ -7,9 +7,11 @@ use super::{
     import_follow::follow,
 };
 use crate::{
+    backups::path,
     common::{
         Client, Nodes, Outcome, Process, free_ports, private_file, quorate, wait_for, wait_until,
     },
+    formats::fixture,
     shard_backups::sharded,
 };
 
@@ -115,6 +117,34 @@ fn keys_at_the_levels_stay_behind_only_on_request() {
     send(&standby, "SET k 3");
     run(&[&cut_over[..], &["--skip-levels"]].concat(), 0, "takes writes");
     assert_eq!(copy.client(0).ask("GET k"), "3");
+}
+
+/// The fixture is from a cluster whose numbers 1 and 2 selected the levels, and has keys at both.
+#[test]
+fn the_tools_work_beside_closed_numbers_and_never_write_to_them() {
+    let (mut closed, open) = (Nodes::prepare(1, &[]), Nodes::start(1));
+    let data = closed.directory(0).display().to_string();
+    run(&["restore", &fixture("backup/format-3"), "--data", &data], 0, "");
+    closed.start_all();
+    let (old, new, file) = (address(&closed, 0), address(&open, 0), path(&open, "backup"));
+    send(&open, "SET zero 0; SELECT 1; SET first 1");
+    run(&["backup", "--from", &new, &file], 0, "");
+    run(&["restore", &file, "--to", &old], 2, "databases 1 and 2 are closed");
+    run(&["import", &new, "--to", &old, "--db", "1=2"], 2, "databases 1 and 2 are closed");
+    run(&["import", &new, "--to", &old], 1, "database 1 is closed in the cluster: 1 key");
+    assert_eq!(closed.client(0).ask("GET zero"), "0");
+    run(&["import", &old, "--to", &new], 1, "database 1001 not in --db: 1 key");
+    run(&["compare", &old, &new, "--wait", "0"], 1, "different   3 keys");
+    run(&["cli", &old, "--rdb", &path(&open, "dump.rdb")], 2, "would lack the quorum");
+
+    let standby = standby_of(&closed, 1);
+    run(&["promote", &address(&standby, 0)], 2, "2 keys at the levels");
+    run(&["promote", &address(&standby, 0), "--skip-levels"], 0, "is its standby");
+    send(&standby, "SELECT 1; SET later 1");
+    wait_until("open numbers", || closed.client(0).info("strong").contains("strong_databases:all"));
+    let mut client = closed.client(0);
+    assert_eq!(client.ask("SELECT 1"), "OK");
+    client.wait_for("GET later", "1");
 }
 
 #[test]
