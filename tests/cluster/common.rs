@@ -215,7 +215,7 @@ pub(crate) struct Nodes {
     pub(crate) ports: Vec<u16>,
     /// The parent of the nodes' data directories.
     pub(crate) data: TempDir,
-    /// The database that [`Nodes::client`] selects.
+    /// The database that [`Nodes::client`] selects. As in records, 1 and 2 stand for the levels.
     pub(crate) db: u8,
     /// Additional arguments for each node.
     flags: Vec<String>,
@@ -347,7 +347,7 @@ impl Nodes {
     pub(crate) fn client(&self, node: usize) -> Client {
         let mut client = Client::connect(self.ports[node]);
         if self.db != 0 {
-            assert_eq!(client.ask(&format!("SELECT {}", self.db)), "OK");
+            assert_eq!(client.ask(&format!("SELECT {}", harness::select_number(self.db))), "OK");
         }
         client
     }

@@ -18,6 +18,8 @@ use std::{
 
 use base::rng::Rng;
 
+use harness::select_number;
+
 use super::{
     common::{Client, Nodes, PATIENCE, quorate, wait_for, wait_until},
     ledger::{History, Position},
@@ -91,7 +93,7 @@ impl Writer {
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.set_nodelay(true)?;
         let mut replies = BufReader::new(stream.try_clone()?);
-        stream.write_all(format!("SELECT {}\n", self.db).as_bytes())?;
+        stream.write_all(format!("SELECT {}\n", select_number(self.db as u8)).as_bytes())?;
         assert_eq!(line(&mut replies)?, "OK");
         while !stop.load(Ordering::Relaxed) {
             let depth = if self.rng.below(2) == 0 { 1 } else { self.rng.below(PIPELINE_MAX) };
@@ -137,7 +139,7 @@ impl Writer {
     /// Returns the values of all keys on a node.
     fn table(&self, port: u16) -> Vec<String> {
         let mut client = Client::connect(port);
-        assert_eq!(client.ask(&format!("SELECT {}", self.db)), "OK");
+        assert_eq!(client.ask(&format!("SELECT {}", select_number(self.db as u8))), "OK");
         let keys: Vec<String> = (0..KEYS).map(|key| self.key(key)).collect();
         wait_for("a table without refusals", || {
             let table = client.table(&keys);
@@ -277,7 +279,7 @@ fn check_all(nodes: &Nodes, writers: &mut [Writer]) {
         writers.iter_mut().for_each(|writer| live[writer.db] += writer.check(*port));
         let mut client = Client::connect(*port);
         for (db, live) in live.iter().enumerate() {
-            assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
+            assert_eq!(client.ask(&format!("SELECT {}", select_number(db as u8))), "OK");
             client.wait_for("DBSIZE", &live.to_string());
         }
     }

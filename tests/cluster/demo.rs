@@ -56,7 +56,7 @@ fn the_demo_leaves_no_files_without_a_directory() {
     };
     run(&[], "SET a 1", "OK");
     run(&["--data", &kept.display().to_string()], "SET a 1", "OK");
-    assert_eq!(fs::read_dir(&kept).expect("it was made").count(), 4, "three nodes and the marker");
+    assert_eq!(fs::read_dir(&kept).expect("it was made").count(), 3, "a folder for each node");
 }
 
 /// A demo whose standard input is a pipe.

@@ -23,7 +23,7 @@ fn a_large_reply_arrives_whole_and_one_beyond_the_limit_is_an_error() {
     client.send(b"*1\r\n$4\r\nPING\r\n");
     assert_eq!(line(0), "+PONG\r\n");
     // One reply is built at once, one over several turns, and one from the answers of a majority.
-    for (db, count, size) in [(0, 20, 16 * MIB), (2, 320, MIB), (1, 40, 8 * MIB)] {
+    for (db, count, size) in [(0, 20, 16 * MIB), (1002, 320, MIB), (1001, 40, 8 * MIB)] {
         let value = "v".repeat(size as usize);
         let set = format!("SELECT {db}\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n{value}\r\n");
         client.send(set.as_bytes());

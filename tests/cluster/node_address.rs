@@ -19,7 +19,7 @@ const OFFLINE: [&str; 9] = [
 
 /// A call of each other subcommand, without the address; its other way to take that; and a part of its output. `NODE`
 /// and `OTHER` are the ports of two clusters, and `FILE` is a path.
-const CALLS: [(&str, &str, &str); 18] = [
+const CALLS: [(&str, &str, &str); 17] = [
     ("cli {} CONFIG GET port", "NODE", "NODE"),
     ("status {}", "NODE", "localhost:NODE"),
     ("top {} --once -i 0.1 -t 10", "NODE", "localhost:NODE"),
@@ -27,7 +27,6 @@ const CALLS: [(&str, &str, &str); 18] = [
     ("shards {}", "NODE", "localhost:NODE"),
     ("failover {} --to NODE", "NODE", "localhost:NODE leads"),
     ("can-stop {}", "NODE", "don't stop localhost:NODE now"),
-    ("strong-databases default {}", "NODE", "as before"),
     ("backup {} FILE --db strong", "--from NODE", "cluster of localhost:NODE"),
     ("restore FILE {}", "--to NODE", "localhost:NODE"),
     ("history {} --match name", "--from NODE", "\"name\" written"),

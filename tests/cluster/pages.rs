@@ -270,10 +270,10 @@ fn a_node_shows_the_load_and_the_problems_of_the_others() {
         let last = |name: &str| load[name].as_array().and_then(|all| all.last()?.as_u64());
         last("nodes") == Some(3) && last("per_second") > Some(5) && last("p99_us") > Some(0)
     });
-    assert_eq!(client.ask("SELECT 2"), "OK");
-    assert!(client.ask("LPUSH list a").starts_with("ERR "));
-    wait_until("its problem", || seen()["report"].to_string().contains("database_refusals"));
-    assert!(!status(port)["problems"].to_string().contains("database_refusals"));
+    assert_eq!(client.ask("SETRANGE large 999999 x"), "1000000");
+    assert_eq!(client.ask("CONFIG SET maxmemory 1050000"), "OK");
+    wait_until("its problem", || seen()["report"].to_string().contains("memory_low"));
+    assert!(!status(port)["problems"].to_string().contains("memory_low"));
 }
 
 #[test]

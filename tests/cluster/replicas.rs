@@ -167,7 +167,7 @@ fn wait_counts_the_members_that_have_the_entry_for_certain() {
 
     // This write is not in the Raft log.
     assert_eq!(
-        ["SELECT 1", "SET a 1", "WAIT 2 0"].map(|line| at_leader.ask(line)),
+        ["SELECT quorum", "SET a 1", "WAIT 2 0"].map(|line| at_leader.ask(line)),
         ["OK", "OK", "1"]
     );
     assert_eq!(wait_aof(&mut at_leader, "1 2 0"), ["0", "1"]);

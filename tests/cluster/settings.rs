@@ -238,24 +238,9 @@ fn asked(client: &mut Client, requests: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn all_numbers_become_strong_only_if_no_key_is_hidden_by_that() {
-    let mut nodes = Nodes::start(1);
-    let mut client = nodes.client(0);
-    assert_eq!(parameter(&mut client, "databases"), "16");
-    assert_eq!(asked(&mut client, &["SELECT 1", "SET old 1"]), ["OK", "OK"]);
-    assert!(client.ask("INCR n").contains("quorate strong-databases all"));
-    nodes.kill(0);
-    let mut command = program(&[]);
-    command.args(nodes.args(0)).env("QUORATE_STRONG_DATABASES", "all");
-    let mut refused = Process::spawn(command);
-    assert!(!refused.wait().success());
-    wait_until("what to do", || refused.logged().contains("start without it"));
-
-    nodes.restart(0);
-    assert_eq!(asked(&mut nodes.client(0), &["SELECT 1", "DEL old"]), ["OK", "1"]);
-    nodes.kill(0);
-    nodes.add_flag("--strong-databases=all");
-    nodes.restart(0);
+fn database_2_is_strong_and_has_other_keys_than_the_level_eventual() {
+    let nodes = Nodes::start(1);
+    assert_eq!(parameter(&mut nodes.client(0), "databases"), "16");
     let mut client = nodes.client(0);
     assert_eq!(asked(&mut client, &["SELECT 2", "INCR n"]), ["OK", "1"]);
     let port = nodes.ports[0].to_string();
@@ -268,34 +253,6 @@ fn all_numbers_become_strong_only_if_no_key_is_hidden_by_that() {
     for line in ["strong_databases:all\r", "keys_eventual:2\r", "db2:keys=1,"] {
         assert!(info.contains(line), "no {line} in {info}");
     }
-}
-
-#[test]
-fn members_that_disagree_about_the_strong_databases_say_so() {
-    let mut nodes = Nodes::start(2);
-    let problem = |nodes: &Nodes, node| {
-        let status: Value =
-            serde_json::from_str(&nodes.client(node).ask("STATUSJSON")).expect("JSON");
-        let mut all = status["problems"].as_array()?.iter();
-        Some(all.find(|one| one["name"] == "databases_differ")?["text"].as_str()?.to_owned())
-    };
-    nodes.add_flag("--strong-databases=all");
-    nodes.kill(1);
-    nodes.restart(1);
-    let [first, second] = [0, 1].map(|node| format!("localhost:{}", nodes.ports[node]));
-    for (node, said) in
-        [format!("at {second} and not at this node"), format!("at this node and not at {first}")]
-            .iter()
-            .enumerate()
-    {
-        wait_until(said, || problem(&nodes, node).is_some_and(|text| text.contains(said)));
-        wait_until("a warning", || nodes.process(node).logged().contains(said));
-        assert!(quorate(&["status", &nodes.ports[node].to_string()]).stdout.contains(said));
-    }
-    nodes.kill(0);
-    nodes.restart(0);
-    nodes.client(0).wait_for("GET a", "Not Found");
-    assert_eq!([problem(&nodes, 0), problem(&nodes, 1)], [None, None]);
 }
 
 #[test]

@@ -37,7 +37,8 @@ pub(crate) struct Written {
 fn connect(port: u16, db: usize) -> Option<Client> {
     let mut client = Client::try_connect(port)?;
     let is_ready = client.try_ask("PING").ok()? == "PONG";
-    (is_ready && client.try_ask(&format!("SELECT {db}")).ok()? == "OK").then_some(client)
+    let select = format!("SELECT {}", harness::select_number(db as u8));
+    (is_ready && client.try_ask(&select).ok()? == "OK").then_some(client)
 }
 
 /// Sets new keys at all targets in turn, and deletes every third one again.

@@ -1,7 +1,7 @@
 //! Transactions have the same replies as in Redis, on one connection and with another client that
 //! writes in between. On three nodes, of which one is killed, they are atomic.
 //!
-//! Some requests are not drawn because the difference is intended: SELECT of database 1 or 2,
+//! Some requests are not drawn because the difference is intended: SELECT of a weaker level,
 //! HELLO and similar ones between MULTI and EXEC, which are refused here; and those that
 //! `differential` lists.
 

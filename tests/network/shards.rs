@@ -284,8 +284,13 @@ fn fill(db: usize) -> Ledger {
     ledger
 }
 
+/// Returns the request that selects a database. As in records, 1 and 2 stand for the levels.
+fn select(db: usize) -> String {
+    format!("SELECT {}", harness::select_number(db as u8))
+}
+
 /// Writes new keys and deletes every other old one, at the nodes of the first shard. Returns how many requests were
-/// not acknowledged. Database 2 is left alone: a node that is killed may have the only copy of a write there.
+/// not acknowledged. The level eventual is left alone: a node that is killed may have the only copy of a write there.
 fn write(ledgers: &mut [Ledger], is_finished: &AtomicBool) -> usize {
     let mut doubts = 0;
     for step in (0..).take_while(|_| !is_finished.load(Ordering::Relaxed)) {
@@ -299,7 +304,7 @@ fn write(ledgers: &mut [Ledger], is_finished: &AtomicBool) -> usize {
             _ => (format!("SET {new} 7"), new, "OK", "7"),
         };
         let allowed = ledgers[db].entry(key).or_insert_with(|| vec![ABSENT.to_owned()]);
-        let answer = ask(&ip(1 + step % MEMBERS), &format!("SELECT {db}\n{request}"));
+        let answer = ask(&ip(1 + step % MEMBERS), &format!("{}\n{request}", select(db)));
         if answer == reply {
             allowed.clear();
         } else {
@@ -321,7 +326,7 @@ fn audit(machine: usize, db: usize, ledger: &Ledger) -> u64 {
             "db{machine}, database {db}: {key} is {found}, not one of {allowed:?}"
         );
     }
-    ask(&ip(machine), &format!("SELECT {db}\nDBSIZE")).parse().expect("a number")
+    ask(&ip(machine), &format!("{}\nDBSIZE", select(db))).parse().expect("a number")
 }
 
 /// Sends requests whose replies have one line each to a node, and returns the replies.
@@ -329,7 +334,7 @@ fn pipeline(machine: usize, db: usize, requests: impl Iterator<Item = String>) -
     let stream = TcpStream::connect((ip(machine), 9000)).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let (mut lines, mut replies) = (BufReader::new(&stream).lines(), Vec::new());
-    for some in Vec::from_iter([format!("SELECT {db}")].into_iter().chain(requests)).chunks(200) {
+    for some in Vec::from_iter([select(db)].into_iter().chain(requests)).chunks(200) {
         (&stream).write_all((some.join("\n") + "\n").as_bytes()).expect("it reads");
         replies.extend(some.iter().map(|_| lines.next().expect("a reply").expect("in time")));
     }

@@ -9,11 +9,9 @@ const FOREIGN: &[&str] = &["release", "test"];
 
 /// Flags of the servers and benchmarks, which may appear only in [`FIGURES`].
 const OF_BENCHMARKS: &[&str] = &[
-    "extended-redis-compatibility",
     "follower-lease",
     "fsync",
     "gib",
-    "max-memory-databases",
     "model",
     "only",
     "own-core",

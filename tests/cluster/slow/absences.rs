@@ -9,7 +9,7 @@ const CHURN: usize = 340;
 
 fn client(nodes: &Nodes, node: usize, db: u8) -> Client {
     let mut client = nodes.client(node);
-    assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
+    assert_eq!(client.ask(&format!("SELECT {}", harness::select_number(db))), "OK");
     client
 }
 

@@ -22,7 +22,7 @@ fn stop(fleet: &mut Fleet, port: u16) {
 fn client(port: u16, db: u8) -> Client {
     wait_until("a node that answers", || answers(port));
     let mut client = Client::connect(port);
-    client.wait_for(&format!("SELECT {db}"), "OK");
+    client.wait_for(&format!("SELECT {}", harness::select_number(db)), "OK");
     client
 }
 

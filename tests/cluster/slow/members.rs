@@ -118,9 +118,9 @@ fn nothing_is_lost_when_nodes_are_killed_at_random_during_changes() {
         wait_for_members(&[c, d, e]);
         assert!([a, b].into_iter().all(|port| matches!(fleet.wait_for_exit(port), Some(0 | 2))));
 
-        // Database 2 promises nothing for writes that only a dead machine has.
+        // The level eventual promises nothing for writes that only a dead machine has.
         traffic.set_targets(&[d, e, f]);
-        let last = ["SELECT 2\n", "SET last 1\n", "WAIT 2 0\n"].map(str::to_owned);
+        let last = ["SELECT eventual\n", "SET last 1\n", "WAIT 2 0\n"].map(str::to_owned);
         assert_eq!(Client::connect(c).pipeline(&last)[2], "2");
         fleet.wipe(c);
         change(e, &format!("replace {} --with {} --dead", id_of(c, e), name(f)));
@@ -137,7 +137,7 @@ fn everywhere(port: u16, request: &str, reply: &str) {
     let mut client =
         wait_for("a node that answers", || answers(port).then(|| Client::connect(port)));
     for db in 0..3 {
-        assert_eq!(client.ask(&format!("SELECT {db}")), "OK");
+        assert_eq!(client.ask(&format!("SELECT {}", harness::select_number(db))), "OK");
         client.wait_for(request, reply);
     }
 }
@@ -160,7 +160,7 @@ fn a_removed_member_delays_no_tombstone_removal_and_brings_no_key_back() {
     assert_says(&members(a, "remove 1"), 2, "no majority without");
     assert_says(&members(a, "rescue --dead 2"), 2, "no rescue is needed");
     change(a, "remove 2 --dead --wait");
-    for db in ["0", "1", "2"] {
+    for db in ["0", "1001", "1002"] {
         let replicas =
             || quorate(&["cli", "-p", &a.to_string(), "-n", db, "REPLICAS", "gone"]).stdout;
         wait_until("no tombstone", || replicas().matches("absent").count() == 2);

@@ -35,8 +35,8 @@ fn the_exit_code_shows_whether_a_command_failed() {
         (&["--no-raw", "-2", "CONFIG", "GET", "save"], 0, "1) \"save\"\n2) \"\"\n", ""),
         (&["--no-raw", "CONFIG", "GET", "save"], 0, "1# \"save\" => \"\"\n", ""),
         (&["--level", "eventual", "SET", "name", "there"], 0, "OK\n", ""),
-        (&["-n", "2", "GET", "name"], 0, "there\n", ""),
-        (&["-n", "1", "INCR", "n"], 1, "", "quorate: ERR INCR reads before it writes"),
+        (&["-n", "1002", "GET", "name"], 0, "there\n", ""),
+        (&["-n", "1001", "INCR", "n"], 1, "", "quorate: ERR INCR reads before it writes"),
         (&["NONSENSE", "-x"], 1, "", "quorate: ERR unknown command 'NONSENSE'"),
         (
             &["SET", "a", "\u{201c}b", "c\u{201d}"],

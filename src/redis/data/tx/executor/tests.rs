@@ -250,8 +250,7 @@ fn sizes_have_limits_and_errors_say_both_numbers() {
     let value = "v".repeat(VALUE_SIZE_MAX);
     assert!(run(&format!("SET k {value}")).is_ok());
     let words = "ERR string exceeds maximum allowed size (proto-max-bulk-len): it has 16777217 bytes, \
-                 the limit is 16777216; use 0 or 3 to 15, or run quorate strong-databases all \
-                 (a new cluster needs only --like-redis)";
+                 the limit is 16777216; use one of the databases 0 to 15";
     check_error(&format!("SET k {value}v"), words, words);
     check_error(&format!("SET k v IFEQ {value}v"), words, words);
     check_error(&format!("APPEND k {value}v"), words, words);
