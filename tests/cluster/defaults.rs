@@ -49,6 +49,17 @@ fn only_the_leader_is_a_master_and_every_node_names_itself_redis() {
 }
 
 #[test]
+fn a_member_that_is_still_starting_is_no_master() {
+    let (folder, ports) = (tempfile::tempdir().expect("a place for tests"), free_ports(2));
+    let (list, data) = (format!("{},{}", ports[0], ports[1]), folder.path().display());
+    let flags = [format!("--peers={list}"), format!("--join={list}"), format!("--data={data}")];
+    let _node = Process::start(&[&[ports[0].to_string()], &flags[..]].concat());
+    wait_until("its port", || Client::try_connect(ports[0]).is_some());
+    let told = exchange(ports[0], "HELLO\nPING\nQUIT\n");
+    assert!(told.contains("role\nreplica\n") && told.contains("LOADING"), "{told}");
+}
+
+#[test]
 fn the_demo_has_one_master_too() {
     let ports = free_ports(3);
     let demo = Process::start(&["demo".to_owned(), format!("--port={}", ports[0])]);

@@ -307,6 +307,13 @@ fn a_voter_whose_policy_nobody_knows_stops_eviction_until_it_is_back() {
     });
 }
 
+#[test]
+fn a_member_that_has_been_added_but_not_started_does_not_stop_eviction() {
+    let mut three = with_policies(["allkeys-lru"; 3]);
+    assert_eq!(three.ask(0, "MEMBERS ADD localhost:9900"), "+OK");
+    assert_eq!(left_under_limit(&mut three, &[0]), ":0 :0");
+}
+
 /// Starts three nodes with these policies, of which the one at `old` speaks the protocol of release 0.4.0.
 fn with_old_member(old: usize, policies: [&str; 3]) -> Three {
     let mut three = Three::new();
