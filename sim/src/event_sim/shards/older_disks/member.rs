@@ -142,7 +142,7 @@ fn continue_from(world: &mut World<'_>, chosen: usize) {
     nodes.for_each(|node| world.come_up(node));
 }
 
-/// Sends SHARDS RECOVER for as long as the cluster asks for it. A directory shows that it has had a shard state, but not
+/// Sends SHARDS RECOVER while the cluster asks for it. A directory shows that it has had a shard state, but not
 /// whether that was committed. So after a loss even a first SHARDS ADD that has failed closes the cluster (S13).
 fn go_on_alone(world: &mut World<'_>, node: usize, key: &str) -> Result<(), Failure> {
     let (request, end) = (format!("GET {key}"), world.now_us() + TIMEOUT);
