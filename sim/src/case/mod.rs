@@ -106,6 +106,13 @@ pub struct Case {
     pub faults: Vec<Fault>,
 }
 
+/// Whether the clocks differ by so much that a node may use another's time, even without an outvoted jump.
+fn exceeds_tolerance(case: &Case) -> bool {
+    let Timing { skew_tolerated, skew_max, .. } = case.config.timing;
+    skew_tolerated < skew_max
+        && case.clocks_apart_us(case.quiet_at_ms() * 1000) > skew_tolerated.0 * 1000
+}
+
 impl Case {
     /// Returns the number of nodes in each cluster. Without shards, all nodes are in one cluster.
     pub fn cluster_size(&self) -> usize {
@@ -148,7 +155,7 @@ impl Case {
         if !self.is_outvoted() {
             return 0;
         }
-        let is_estimated = !self.faults.is_empty() && self.exceeds_tolerance();
+        let is_estimated = !self.faults.is_empty() && exceeds_tolerance(self);
         let trip_us = if is_estimated { 2000 * self.config.slowest_ms() } else { 0 };
         let Some(leases) = &self.config.leases else { return trip_us };
         let drift_us = |fault: &Fault| match fault.kind {
@@ -159,13 +166,6 @@ impl Case {
             _ => 0,
         };
         trip_us + self.faults.iter().map(drift_us).sum::<u64>()
-    }
-
-    /// Whether the clocks differ by so much that a node may use another's time, even without an outvoted jump.
-    fn exceeds_tolerance(&self) -> bool {
-        let Timing { skew_tolerated, skew_max, .. } = self.config.timing;
-        skew_tolerated < skew_max
-            && self.clocks_apart_us(self.quiet_at_ms() * 1000) > skew_tolerated.0 * 1000
     }
 
     /// The largest difference between any two clocks until `end_us`.
@@ -217,7 +217,7 @@ impl Case {
 
     /// The nodes whose clocks are set back during the run, so that they show some time twice.
     pub fn clocks_set_back(&self) -> Vec<usize> {
-        if self.exceeds_tolerance() {
+        if exceeds_tolerance(self) {
             return (0..self.config.nodes).collect();
         }
         let has_effect = !self.is_outvoted() || self.outvoted_drift_us() > 0;
@@ -308,12 +308,6 @@ impl Case {
             _ => &[],
         });
         pipelines.flatten().copied()
-    }
-
-    /// Whether connections go to the shared ports instead of the main ones. A former leader with a Sentinel port closes
-    /// the clients of its main port, which only the cases with true roles allow for.
-    pub fn uses_shared_ports(&self) -> bool {
-        self.roles.map_or(self.config.has_sentinel_ports, |roles| roles == Roles::AllMasters)
     }
 
     /// Whether some fault makes a shard evict keys that have an expiry.

@@ -209,11 +209,6 @@ impl World<'_> {
         Ok(())
     }
 
-    pub(super) fn create_oversized_index(&mut self) -> Result<(), Failure> {
-        super::vectors::check(self)?;
-        super::indexes::create_oversized_index(self)
-    }
-
     pub(super) fn kill_leaders(&mut self) {
         for id in 0..self.hosts.len() {
             if self.node(id).is_some_and(|node| node.raft().leads().is_some()) {
@@ -257,6 +252,12 @@ impl World<'_> {
         self.on_capacity_changed(id);
         used + room + slack + SMALL_WRITES
     }
+}
+
+/// Checks the vector indexes, and then creates an index that has too little room.
+pub(super) fn create_oversized_index(world: &mut World<'_>) -> Result<(), Failure> {
+    super::vectors::check(world)?;
+    super::indexes::create_oversized_index(world)
 }
 
 /// Runs the ending of a case in which nodes spill, and checks their pages.

@@ -334,7 +334,7 @@ impl World<'_> {
     }
 
     /// Whether all members are in the core.
-    const fn is_whole(&self) -> bool {
+    pub(super) const fn is_whole(&self) -> bool {
         self.case.config.core.len() == self.hosts.len()
     }
 
@@ -593,14 +593,6 @@ pub(super) fn end_roles(world: &mut World<'_>) -> Result<(), Failure> {
         world.false_claim.take().map_or(Ok(()), Err)?;
     }
     Ok(())
-}
-
-/// Completes an upgrade, if all nodes are members and run.
-pub(super) fn end_upgrade(world: &mut World<'_>) -> Result<(), Failure> {
-    if !world.is_whole() || world.case.changes_members() {
-        return Ok(());
-    }
-    super::shards::upgrade::finish(world, &Vec::from_iter(0..world.hosts.len()))
 }
 
 /// Whether a node votes in the strong database as well as in the others. After a disaster recovery start that takes a

@@ -14,7 +14,7 @@ use std::{
 };
 
 use crate::{
-    case::{Case, FaultClass, FaultKind, Feature, Features},
+    case::{Case, FaultClass, FaultKind, Feature, Features, Roles},
     history::Entry,
     node_config::{FIRST_CLUSTER_PORT, SHARED_PORT},
     oracle::{
@@ -70,6 +70,7 @@ mod hangs;
 mod host;
 mod impostor;
 mod indexes;
+mod last_steps;
 mod long_turns;
 mod members;
 mod nemesis;
@@ -312,10 +313,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_redis_replicas())
                 .and_then(|()| self.end_archives())
                 .and_then(|()| self.check_histories())
-                .and_then(|()| ending::end_upgrade(self))
-                .and_then(|()| self.create_oversized_index())
-                .and_then(|()| self.write_oversized())
-                .and_then(|()| policies::run(self))
+                .and_then(|()| self.run_last_steps())
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(
@@ -569,7 +567,11 @@ impl<'c> World<'c> {
         }
         let mut addresses = Addresses::UNKNOWN;
         let port = self.net.ends[end].port;
-        let is_shared = self.case.uses_shared_ports() && port < FIRST_CLUSTER_PORT;
+        // A former leader with a Sentinel port closes the clients of its main port, which only the cases with true
+        // roles allow for. The others use the shared ports instead.
+        let Case { roles, config, .. } = self.case;
+        let is_shared = roles.map_or(config.has_sentinel_ports, |it| it == Roles::AllMasters)
+            && port < FIRST_CLUSTER_PORT;
         addresses.to.set_port(if is_shared { SHARED_PORT } else { port });
         self.open(node, end, node::Origin::Accepted(addresses));
         self.pump(end);

@@ -157,7 +157,9 @@ pub(crate) fn describe_merge(merged: Merged) -> Logs {
             since(time_ms)
         ),
         Merged::OnlyLog => {
-            "databases 0 to 15 are complete, but the damage may have hit all copies of a write to the quorum level".into()
+            "databases 0 to 15 are complete, but the damage may have hit all copies of a write to the quorum \
+             level"
+                .into()
         }
     };
     Logs::Incomplete(Missing { text, last_kept })

@@ -22,7 +22,7 @@ pub(super) const MANY_METHODS: &[(&str, usize)] = &[
     ("src/server/node/connections/connection/replies: Replies", 51),
     ("src/server/node/connections/connection: Connection", 126),
     ("src/server/node/connections: Connections", 63),
-    ("src/server/node/node: Node", 366),
+    ("src/server/node/node: Node", 363),
     ("src/server/node/shards/state: Shards", 83),
     ("src/server/os/network/sockets: Sockets", 53),
 ];
@@ -36,10 +36,9 @@ pub(super) const MANY_FIELDS: &[(&str, usize)] = &[
     ("sim/src/event_sim: World", 52),
     ("sim/src/main: Flags", 32),
     ("src/base/limits: Limits", 39),
-    ("src/replication/strong/client/session: Session", 26),
     ("src/server/node/connections/connection: Connection", 27),
     ("src/server/node/node: Node", 33),
-    ("src/server/node/shards/state: Shards", 32),
+    ("src/server/node/shards/state: Shards", 31),
     ("src/server/os/reactor: Reactor", 27),
     ("src/server/replies/page: Page", 26),
 ];

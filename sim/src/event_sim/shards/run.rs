@@ -299,7 +299,7 @@ impl Run<'_> {
         })?;
         self.world.check_histories()?;
         super::upgrade::finish(&mut self.world, &self.open)?;
-        self.world.create_oversized_index()?;
+        crate::event_sim::capacity::create_oversized_index(&mut self.world)?;
         self.world.write_oversized()?;
         self.use_older_disks()?;
         Ok(settled_ms)

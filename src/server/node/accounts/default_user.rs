@@ -90,7 +90,8 @@ impl Pending {
         if user.is_on() && (user.takes_any_password() || !user.accepts_hash(&password)) {
             tracing::warn!(
                 "the password of --password-file has no effect, because a command or the ACL file has set a password \
-                 for the user default; set it with CONFIG SET requirepass, or start one node once with --reset-default-user"
+                 for the user default; set it with CONFIG SET requirepass, or start one node once with \
+                 --reset-default-user"
             );
         }
     }

@@ -273,7 +273,7 @@ fn stall_problems(node: &Node) -> [Option<(Kind, Advice)>; 2] {
 }
 
 /// Returns the names of the selected peers, separated by commas.
-pub(super) fn names_of(node: &Node, is_selected: impl Fn(&Peer) -> bool) -> String {
+fn names_of(node: &Node, is_selected: impl Fn(&Peer) -> bool) -> String {
     select(node, is_selected).to_string()
 }
 

@@ -1,12 +1,9 @@
 //! The problem `old_database_numbers`, which says why the numbers 1 and 2 are [closed](crate::numbering), and how to
 //! open them.
 
-use super::diagnosis::names_of;
-use crate::{
-    Node, handlers::numbering::may_use_old_numbers, monitoring::problems::Kind, numbering::Stored,
-};
+use crate::{Node, monitoring::problems::Kind, numbering::Stored, peers::Peer};
 use base::record::Db;
-use cluster::Advice;
+use cluster::{Advice, Who};
 
 const CLOSED: &str = "databases 1 and 2 are closed";
 
@@ -55,8 +52,12 @@ fn for_keys(node: &Node, open: &str) -> Advice {
 
 /// Names the members that the leader waits for before it opens the numbers, as far as this node knows them.
 fn for_other_members(node: &Node) -> Advice {
-    let unreached = names_of(node, |peer| !peer.links.is_live());
-    let old = names_of(node, |peer| may_use_old_numbers(node, peer));
+    let names_of = |is_selected: &dyn Fn(&Peer) -> bool| {
+        let selected = node.peers.iter().filter(|peer| is_selected(peer));
+        Who::of(&node.members, selected.map(|peer| peer.id)).to_string()
+    };
+    let unreached = names_of(&|peer| !peer.links.is_live());
+    let old = names_of(&|peer| peer.may_use_old_numbers(&node.cluster));
     if !unreached.is_empty() {
         let text = format!("{CLOSED} until it is known that {unreached} has no keys at a level");
         Advice::by_hand(text, "start or remove that member")

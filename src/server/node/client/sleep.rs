@@ -1,5 +1,6 @@
 //! Delays the reply to one client: for DEBUG SLEEP, after a wrong password, until the end of the turn after a
-//! CONFIG SET that changes limits, and while SELECT waits for the numbers 1 and 2 to open. All others are served meanwhile.
+//! CONFIG SET that changes limits, and while SELECT waits for the numbers 1 and 2 to open. All others are served
+//! meanwhile.
 
 use crate::{
     LinkId,

@@ -1,7 +1,10 @@
 //! Enters requests into the [audit trail](crate::audit), and names their author.
 
 use super::call::Call;
-use crate::{audit::Audited, connections::state::Client};
+use crate::{
+    audit::Audited,
+    connections::{select_number, state::Client},
+};
 use base::{proto::Args, record::Db};
 use data::{
     audit::{Author, Signature},
@@ -24,7 +27,7 @@ pub(super) fn begin_transaction(call: &mut Call<'_>) {
     }
     let mut request = Audited::new(signature(client), wall_ms);
     let connection = &mut client.connection;
-    let mut db = connection.select_number();
+    let mut db = select_number(connection.selected());
     let queued = connection.multi.all_requests().iter();
     for (position, args) in queued.enumerate() {
         let Ok(called) = Spec::of(args) else { continue };
@@ -66,7 +69,7 @@ fn begin_audited(call: &mut Call<'_>, called: &'static Spec, args: Args<'_>) {
     let db = connection
         .strong
         .selects
-        .map_or_else(|| connection.select_number(), |db| db.number().into());
+        .map_or_else(|| select_number(connection.selected()), |db| db.number().into());
     request.add((called, args), db, 0);
     connection.replies.trail.begin(request);
 }

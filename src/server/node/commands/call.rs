@@ -5,7 +5,7 @@ use std::fmt::Display;
 use crate::{
     LinkId, Node,
     connections::{
-        Connection, Done, Note, Wait,
+        Connection, Done, Note, Wait, select_number,
         state::{Caller, Client},
     },
 };
@@ -246,7 +246,12 @@ impl Call<'_> {
             }
             let client = self.node.clients.table.current();
             let address = client.client_info.addr().for_monitor();
-            monitors.note(self.now, (client.connection.select_number(), &address), called, args);
+            monitors.note(
+                self.now,
+                (select_number(client.connection.selected()), &address),
+                called,
+                args,
+            );
         }
     }
 

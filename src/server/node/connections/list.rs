@@ -53,7 +53,7 @@ pub(crate) fn line(
     let (age, idle) = (seconds(*since), seconds(*heard));
     let name = String::from_utf8_lossy(connection.name());
     let [library, version] = connection.library().each_ref().map(|t| String::from_utf8_lossy(t));
-    let (db, resp) = (connection.select_number(), connection.resp());
+    let (db, resp) = (super::connection::select_number(connection.selected()), connection.resp());
     let (queued, queue) = connection.queued();
     let user = match connection.login().name() {
         b"" => "(none)".into(),

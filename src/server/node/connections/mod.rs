@@ -41,6 +41,7 @@ use state::{Caller, Client, InputState};
 pub use connection::{After, Connection, Done, Input, Note, Server, Submission, Ticket, Wait};
 pub(crate) use connection::{
     Finishing, NO_TRACKING_HERE, ReplyMode, Role, Tracking, TrackingMode, Transaction, push,
+    select_number,
 };
 
 /// Maximum number of connections to the HTTP port. Each lasts for one request.
@@ -172,7 +173,7 @@ impl Connections {
             self.run(now, link, |client| client.connection.refuse_unfinished(error, &limits));
         }
         for link in self.large_inputs.waiting_with_room(&self.table) {
-            self.change(link, |client| client.connection.free_unparsed_room());
+            self.change(link, |client| connection::free_unparsed_room(&mut client.connection));
         }
         admission
     }

@@ -9,6 +9,7 @@ use crate::{
     connections::state::Caller,
     numbering::{self, INITIAL_KEY, Numbering},
     peers::{Peer, weaker_keys},
+    shards::poll_levels_empty,
 };
 use base::{
     probe::{Mutant, planted},
@@ -98,11 +99,6 @@ fn has_fixed_numbers(node: &Node) -> bool {
     node.cluster.own_protocol() >= Protocol::FIXED_NUMBERS
 }
 
-/// Whether this peer may still take writes to a level under the numbers 1 and 2.
-pub(crate) fn may_use_old_numbers(node: &Node, peer: &Peer) -> bool {
-    node.cluster.protocol_of(peer.id) < Some(Protocol::FIXED_NUMBERS)
-}
-
 /// Whether this node has to tell the leader of the first shard that it has no objection to opening the numbers.
 #[inline]
 pub(super) fn reports_empty_levels(node: &Node) -> bool {
@@ -162,14 +158,16 @@ fn value_to_store(node: &mut Node, now: Now) -> Option<bool> {
 /// On the leader of the first shard: returns whether no member of any shard has keys at a level, and asks them if that
 /// is due. An answer counts only if it was given when no member could write under the old numbers any more.
 fn are_levels_empty(node: &mut Node, now: Now) -> bool {
-    let is_old = |peer| may_use_old_numbers(node, peer) && !planted(Mutant::OpensDuringUpgrade);
+    let is_old = |peer: &Peer| {
+        peer.may_use_old_numbers(&node.cluster) && !planted(Mutant::OpensDuringUpgrade)
+    };
     let is_unfit = |peer| is_old(peer) || !peer.links.is_live();
     if node.has_keys_of_weaker_levels() || node.peers.iter().any(is_unfit) {
         node.numbering.forget_question();
         return false;
     }
     if lists_other_shards(node) {
-        return node.shards.as_mut().is_some_and(|shards| shards.poll_levels_empty(now.mono));
+        return node.shards.as_mut().is_some_and(|shards| poll_levels_empty(shards, now.mono));
     }
     let id = node.numbering.question(now.mono, || node.clients.replicas.next_question());
     let answers = weaker_keys::inquire(&mut node.peers, id);

@@ -197,6 +197,11 @@ impl Peer {
         }
     }
 
+    /// Whether the peer may still take writes to a level under the numbers 1 and 2.
+    pub(crate) fn may_use_old_numbers(&self, cluster: &cluster::Cluster) -> bool {
+        cluster.protocol_of(self.id) < Some(base::protocol::Protocol::FIXED_NUMBERS)
+    }
+
     /// Whether the peer votes and is reachable.
     pub(crate) const fn votes_in_reach(&self) -> bool {
         self.links.is_live() && self.votes

@@ -20,6 +20,13 @@ use std::sync::Arc;
 use strong::OriginId;
 
 /// Before the strong databases run.
+/// On the leader of the first shard: returns whether no member of any shard has keys at a level, and asks them if that
+/// is due.
+pub(crate) fn poll_levels_empty(shards: &mut Shards, now: Instant) -> bool {
+    let Some(shard_state) = &shards.shard_state else { return false };
+    shards.catalog_sync.leader.poll_levels_empty(now, &shard_state.assignment, &shards.origins)
+}
+
 impl Shards {
     /// Makes the changes that connected nodes have requested, and returns the catalog to log. `shard_state` is the last
     /// one in the log if this node leads the first shard, and otherwise `None`.
@@ -98,13 +105,6 @@ impl Shards {
             Some(_) => shard_link.holding.is_some(),
             None => shard_link.search.has_tried_all(),
         })
-    }
-
-    /// On the leader of the first shard: returns whether no member of any shard has keys at a level, and asks them if
-    /// that is due.
-    pub(crate) fn poll_levels_empty(&mut self, now: Instant) -> bool {
-        let Some(shard_state) = &self.shard_state else { return false };
-        self.catalog_sync.leader.poll_levels_empty(now, &shard_state.assignment, &self.origins)
     }
 
     /// Advances the pending changes. Returns the finished ones, with their answers. With `reports_empty_levels`, this

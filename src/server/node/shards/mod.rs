@@ -51,6 +51,7 @@ mod state;
 mod survey;
 mod turn;
 
+pub(crate) use catalog_turn::poll_levels_empty;
 pub(crate) use pubsub::{
     incoming::{IncomingStreams, Outage},
     merge::{Delivery, Merge},

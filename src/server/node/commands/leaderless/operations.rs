@@ -13,7 +13,7 @@ use crate::{
         fan_out::{Answered, Waiting, check_values_size, combined_error, values_size_max},
     },
     commands::call::{Call, Reply},
-    connections::{Done, Wait},
+    connections::{Done, Wait, select_number},
     monitoring::hot_keys::Cost,
     peers::Service,
     reply_to::ReplyTo,
@@ -50,7 +50,7 @@ fn start_sampled(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> D
         Done::Alone(expected) | Done::Later(expected) => expected,
     };
     let cost = Cost { reply_size, nanos: read_clock().saturating_sub(begun) };
-    let (now, db) = (call.now.mono, call.connection().select_number());
+    let (now, db) = (call.now.mono, select_number(call.connection().selected()));
     let hot_keys = &mut call.node.monitoring.observer.hot_keys;
     match work {
         Work::Command(called, args) => hot_keys.on_command(now, db, (called, args), cost),

@@ -43,7 +43,7 @@ pub(crate) use {
     finishing::Finishing,
     listening::{NO_TRACKING_HERE, Tracking, TrackingMode},
     multi::Transaction,
-    session::ReplyMode,
+    session::{ReplyMode, select_number},
 };
 
 mod cluster_down;
@@ -323,14 +323,8 @@ impl Connection {
     pub(crate) fn free_spare(&mut self) {
         self.replies.free_spare();
         if self.tail.capacity() > 2 * self.need.max(self.tail.len()) {
-            self.free_unparsed_room();
+            free_unparsed_room(self);
         }
-    }
-
-    /// Shrinks the input buffer to the bytes that have arrived.
-    pub(crate) fn free_unparsed_room(&mut self) {
-        let spacious = std::mem::take(&mut self.tail);
-        self.tail.extend(spacious.pending());
     }
 
     /// Returns the number of bytes that were received but not executed yet.
@@ -603,6 +597,12 @@ impl Default for Connection {
     fn default() -> Self {
         Self::new()
     }
+}
+
+/// Shrinks the input buffer of a connection to the bytes that have arrived.
+pub(super) fn free_unparsed_room(connection: &mut Connection) {
+    let spacious = std::mem::take(&mut connection.tail);
+    connection.tail.extend(spacious.pending());
 }
 
 #[cfg(test)]

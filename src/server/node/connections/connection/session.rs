@@ -257,6 +257,11 @@ impl Connection {
     }
 }
 
+/// Returns the number with which SELECT chooses a level, or the database if that level is the strong one.
+pub(crate) fn select_number((level, db): (Db, StrongDb)) -> u16 {
+    if level == Db::STRONG { db.number().into() } else { level.select_number() }
+}
+
 /// The database and the transaction.
 impl Connection {
     pub const fn db(&self) -> Db {
@@ -289,11 +294,6 @@ impl Connection {
     /// Returns the number of the selected database in ACL rules, where 1 and 2 also cover the levels.
     pub fn db_number(&self) -> u8 {
         if self.db == Db::STRONG { self.strong.context.db.number() } else { self.db.number() }
-    }
-
-    /// Returns the number with which SELECT chooses the selected database.
-    pub(crate) fn select_number(&self) -> u16 {
-        if self.db == Db::STRONG { self.db_number().into() } else { self.db.select_number() }
     }
 
     /// Switches to this strong database, as after a SELECT in a transaction.

@@ -39,6 +39,7 @@ use base::{
     time::{Instant, Millis},
 };
 use node::{Addresses, CertificateEnds, LinkId, Proof, turn::Transport};
+use spare_dials::SpareDials;
 
 /// Maximum number of bytes read from one link in one turn: enough for hundreds of pipelined requests, and little enough
 /// not to delay other links much.
@@ -55,7 +56,7 @@ pub(crate) struct Sockets {
     /// The dial in progress for each member.
     dialing: BTreeMap<NodeId, LinkId>,
     /// The further attempts beside each dial whose TCP connection has had no answer yet.
-    spare_dials: BTreeMap<NodeId, spare_dials::SpareDial>,
+    spare_dials: SpareDials,
     /// Open links with unread bytes, in the order in which they are served.
     ready: Vec<LinkId>,
     /// Links with a failed write that the node does not know of yet.
@@ -129,7 +130,7 @@ impl Sockets {
             routes: Routes::new(members, waker),
             slab: Slab::new(),
             dialing: BTreeMap::new(),
-            spare_dials: BTreeMap::new(),
+            spare_dials: SpareDials::default(),
             ready: Vec::new(),
             dead: Vec::new(),
             failed_dials: Vec::new(),
@@ -208,7 +209,7 @@ impl Sockets {
             return self.on_handshake_event(link, peer, event);
         }
         let Some(outcome) = socket.connected() else { return LinkEvent::None };
-        if !spare_dials::on_answered(self, link, peer, outcome.is_ok()) {
+        if !on_dial_answered(self, link, peer, outcome.is_ok()) {
             return LinkEvent::None;
         }
         if let Err(error) = outcome {
@@ -348,7 +349,7 @@ impl Sockets {
             self.dial_on(peer);
         }
         if !self.spare_dials.is_empty() {
-            spare_dials::run(self);
+            run_spare_dials(self);
         }
         self.fail_expired_handshakes();
         self.maybe_warn_of_expiry();
@@ -382,7 +383,7 @@ impl Sockets {
     /// When [`Sockets::begin_turn`] has something to do without an event.
     pub(crate) fn due_at(&self) -> Option<Instant> {
         let handshakes = self.encryption.as_ref().and_then(|all| all.handshakes.due_at());
-        let opening = self.spare_dials.values().filter_map(|it| it.next_at).chain(handshakes).min();
+        let opening = self.spare_dials.times().chain(handshakes).min();
         if self.lingering.is_empty() {
             return opening;
         }
@@ -441,7 +442,10 @@ impl Sockets {
             match self.connect(peer, address) {
                 Ok(link) => {
                     self.dialing.insert(peer, link);
-                    spare_dials::begin(self, peer);
+                    self.spare_dials
+                        .begin(self.now, peer)
+                        .into_iter()
+                        .for_each(|it| self.retire(it));
                     return true;
                 }
                 Err(error) => debug!("can't reach {peer} at {address}: {error}"),
@@ -480,6 +484,32 @@ impl Sockets {
     }
 }
 
+/// Starts the spare dials that are due.
+fn run_spare_dials(sockets: &mut Sockets) {
+    let (now, mut all) = (sockets.now, std::mem::take(&mut sockets.spare_dials));
+    all.run(now, |peer, count, earlier| {
+        earlier.into_iter().for_each(|link| sockets.retire(link));
+        let address = sockets.routes.spare(now, peer, count)?;
+        sockets.connect(peer, address).ok()
+    });
+    sockets.spare_dials = all;
+}
+
+/// Handles the outcome of a TCP connect. Returns whether `link` is now the dial of the member. If not, it was a spare
+/// dial that has failed, and is closed.
+fn on_dial_answered(sockets: &mut Sockets, link: LinkId, peer: NodeId, is_connected: bool) -> bool {
+    let spare = sockets.spare_dials.take(peer, link);
+    if spare.is_some() && !is_connected {
+        sockets.retire(link);
+        return false;
+    }
+    if let Some(first) = spare.and_then(|link| sockets.dialing.insert(peer, link)) {
+        sockets.retire(first);
+    }
+    sockets.spare_dials.end(peer).into_iter().for_each(|spare| sockets.retire(spare));
+    true
+}
+
 impl Transport for Sockets {
     fn set_members(&mut self, members: &Members) {
         self.routes.set_members(members);
@@ -502,7 +532,7 @@ impl Transport for Sockets {
         if let Some(earlier) = self.dialing.remove(&peer) {
             self.retire(earlier);
         }
-        spare_dials::end(self, peer);
+        self.spare_dials.end(peer).into_iter().for_each(|spare| self.retire(spare));
         self.failed_dials.retain(|failed| *failed != peer);
         self.routes.begin(self.now, peer);
         self.dial_on(peer);
