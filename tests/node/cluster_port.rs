@@ -70,13 +70,13 @@ fn the_ports_differ_in_what_they_say_about_the_node() {
     let port = FIRST_PORT + three.nodes[0];
     assert!(ask(&mut three, 0, "HELLO").contains("mode cluster role master"));
     assert!(ask(&mut three, 1, "HELLO").contains("mode cluster role replica"));
-    assert!(three.ask(1, "HELLO").contains("mode standalone role master"));
+    assert!(three.ask(1, "HELLO").contains("mode standalone role replica"));
     assert_eq!(ask(&mut three, 1, "ROLE"), format!("slave 127.0.0.1 :{port} connected :0"));
-    assert_eq!([ask(&mut three, 0, "ROLE"), three.ask(1, "ROLE")], ["master :0"; 2]);
+    assert_eq!([ask(&mut three, 0, "ROLE"), three.ask(0, "ROLE")], ["master :0"; 2]);
+    let main_port = 9000 + three.nodes[0];
+    assert_eq!(three.ask(1, "ROLE"), format!("slave 127.0.0.1 :{main_port} connected :0"));
     let (here, there) = (ask(&mut three, 1, "INFO"), three.ask(1, "INFO"));
-    for line in
-        ["redis_mode:cluster", "cluster_enabled:1", "role:slave", &format!("master_port:{port}")]
-    {
+    for line in ["redis_mode:cluster", "cluster_enabled:1", &format!("master_port:{port}")] {
         assert!(here.contains(line) && !there.contains(line), "{line}");
     }
     assert!(

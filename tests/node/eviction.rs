@@ -310,7 +310,9 @@ fn a_voter_whose_policy_nobody_knows_stops_eviction_until_it_is_back() {
 #[test]
 fn a_member_that_has_been_added_but_not_started_does_not_stop_eviction() {
     let mut three = with_policies(["allkeys-lru"; 3]);
-    assert_eq!(three.ask(0, "MEMBERS ADD localhost:9900"), "+OK");
+    three.wait(0, "MEMBERS ADD localhost:9900");
+    three.cluster.advance(Millis(1000));
+    assert_eq!(three.cluster.node(three.nodes[0]).expect("it is up").members().len(), 4);
     assert_eq!(left_under_limit(&mut three, &[0]), ":0 :0");
 }
 
