@@ -229,16 +229,17 @@ fn all_nodes_can_be_given_one_list_with_spaces() {
 }
 
 #[test]
-fn a_node_starts_with_four_lines_and_stops_on_sigterm_with_code_0() {
+fn a_node_starts_with_five_lines_and_stops_on_sigterm_with_code_0() {
     let mut node = Running::start(&["0"]);
-    let text = node.lines(4);
+    let text = node.lines(5);
     assert!(text[1].starts_with("peers      none; this node is n0 localhost:"), "{text:?}");
     assert!(text[1].ends_with("it is a majority by itself"), "{text:?}");
     let port = port_in(&text[0]);
     let data =
         format!("data       ./quorate-{port}: new; a write is acknowledged once it is synced");
     assert!(text[2].starts_with(&data), "{text:?}");
-    assert!(text[3].contains(&format!("nc localhost {port}")), "{text:?}");
+    assert!(text[3].starts_with(&format!("pages      http://localhost:{port}/ ")), "{text:?}");
+    assert!(text[4].contains(&format!("nc localhost {port}")), "{text:?}");
     let _client = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
     node.signal("TERM");
     assert_eq!(node.wait().code(), Some(0));

@@ -83,7 +83,9 @@ fn a_replica_gets_the_snapshot_and_after_its_acknowledgement_the_writes() {
         let info = three.ask(node, "INFO replication");
         assert!(info.contains(&format!("psync_replid:{} psync_offset:{size} ", replica.id)));
         assert!(info.contains(&format!(",port=7,state=online,offset={size},lag=0")), "{info}");
-        assert!(three.ask(node, "ROLE").ends_with(&format!(" 7 {size}")));
+        // As in Redis, only a master lists its replicas in ROLE.
+        let is_listed = three.ask(node, "ROLE").ends_with(&format!(" 7 {size}"));
+        assert_eq!(is_listed, node == 0);
         assert_eq!(three.heard(client, 11_000), "PING");
         three.cluster.advance(Millis(51_000));
         assert!(three.cluster.is_closed(client), "it has not acknowledged for a minute");
