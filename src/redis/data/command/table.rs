@@ -254,7 +254,7 @@ const ROWS: &[Spec] = &specs! {
     "reset" 1 Connection [] "noscript loading stale fast no_auth allow_busy" "connection"
         "RESET" "Reset the connection to its initial state";
     "select" 2 Connection [] "loading stale fast" "connection"
-        "SELECT 0..15|strong|quorum|eventual" "Choose the database, and with it the consistency level"
+        "SELECT 0..15|quorum|eventual" "Choose a database, or one of the weaker levels, which are also 1001 and 1002"
         leaderless => Inside(run::databases::select);
     "readonly" 1 Connection [] "loading stale fast" "connection"
         "READONLY" "Let this connection read possibly stale data from this node's copy";
