@@ -85,7 +85,7 @@ def restart_with_new_file(release: Release, pod: Pod) -> None:
     assert info_of(pod, "redis", release.secret(), "maxmemory_policy") == "noeviction"
 
 
-def last_release(release: Release) -> None:
+def upgrade(release: Release) -> None:
     """The chart and the program of the last release are upgraded, and an old pod restarts meanwhile"""
     shell, (save, apply) = Shell(release), commands("Upgrade from 0.4.0")
     values = OLD_VALUES | {"networkPolicy": {"enabled": True}}
