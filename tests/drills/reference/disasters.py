@@ -11,7 +11,6 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
-from pathlib import Path
 
 from deployment import ARCHIVE, Deployment, follows
 from guides import Command, Section, section
@@ -147,15 +146,15 @@ def restore_at_start(d: Deployment, guide: Section) -> None:
 
 
 def restore_into_cluster(d: Deployment, guide: Section) -> None:
-    """Nodes with a new archive form an empty cluster, which is filled from the old one."""
-    lost, old, new = LostDisks(d), d.archive, f"{d.archive}-{time.time_ns()}"
-    if not new.startswith("s3://"):
-        Path(new).mkdir()
+    """The nodes form an empty cluster, because they are given their archive too late."""
+    lost, archive = LostDisks(d), d.archive
     for host in d.near:
-        host.configure(f'archive = "{new}"')
+        host.unset("archive")
     start(d.near)
     await_serving(d.near)
-    for success in successes(d, "restore --to", guide.take("--to").replace({ARCHIVE: old}), cluster=d.near):
+    d.configure(d.near, f'archive = "{archive}"')
+    until(lambda: guide.inline("archive_foreign") in d.db1.problems(), "the status names the archive")
+    for success in successes(d, "restore --to", guide.take("--to").replace({ARCHIVE: d.archive}), cluster=d.near):
         lost.check(leader(d.near), success.report)
     # The restore has set back the queue, which the application used meanwhile.
     d.clients.give_up(lost.ended_at, time.time(), only="BullMQ")
