@@ -19,7 +19,10 @@ impl Destination {
     pub const STRONG: Self = Self::Numbered(0);
 
     /// The levels besides the strong one, each with the number that selects it.
-    pub const LEVELS: [(u64, Db); 2] = [(1001, Db::QUORUM), (1002, Db::EVENTUAL)];
+    pub const LEVELS: [(u64, Db); 2] = [
+        (Db::QUORUM.select_number() as u64, Db::QUORUM),
+        (Db::EVENTUAL.select_number() as u64, Db::EVENTUAL),
+    ];
 
     /// Parses a database number or the name of a level.
     pub fn parse(word: &str) -> Option<Self> {

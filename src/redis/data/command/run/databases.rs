@@ -90,7 +90,8 @@ impl Selected {
 
 /// Returns the strong database with this number, if the user may use it.
 pub(crate) fn numbered(tx: &Tx<'_>, number: i64) -> Result<StrongDb, CommandError<'static>> {
-    Selected::numbered(number, tx.caller.all_are_strong)?.usable(tx)
+    // A level refuses these commands anyway, and does not know whether the numbers 1 and 2 are open.
+    Selected::numbered(number, tx.caller.all_are_strong || tx.is_leaderless())?.usable(tx)
 }
 
 pub(crate) fn select<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {

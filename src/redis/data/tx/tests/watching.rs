@@ -149,7 +149,10 @@ fn other_levels_and_forbidden_keys_are_out_of_reach() {
     for ask in
         [one("MOVE mine 1"), one("SWAPDB 0 2"), one("COPY mine x DB 1"), multi(&["SELECT 2"])]
     {
-        assert!(host.lead(&ask).text().contains("other consistency levels"), "{ask:?}");
+        assert!(host.lead(&ask).text().contains("1 and 2 are closed"), "{ask:?}");
+    }
+    for ask in [one("MOVE mine 1001"), one("SWAPDB 0 1002"), multi(&["SELECT eventual"])] {
+        assert!(host.lead(&ask).text().contains("can't be part of an atomic"), "{ask:?}");
     }
     host.context.user = Some(Arc::new(User::with_rules(b"ann", b"on ~m* +@all db=0").unwrap()));
     assert!(host.tell("MOVE mine 3").starts_with("-NOPERM"));
