@@ -146,7 +146,7 @@ def levels(p):
     for db, name in ((1001, "quorum"), (1002, "eventual")):
         r = redis.Redis.from_url(f"redis://localhost:{PORTS[0]}/{db}?protocol={p}")
         same((r.set("level", name), r.get("level")), (True, name.encode()))
-        raises(redis.ResponseError, lambda: r.incr("n"), "needs the strong database")
+        raises(redis.ResponseError, lambda: r.incr("n"), "needs a strong database")
         same((r.flushdb(), r.get("level")), (True, None))
 
 

@@ -77,10 +77,10 @@ def check_healthy(browser: Browser, nodes: list[Node]) -> None:
 
 
 def check_levels(browser: Browser, node: Node) -> None:
-    """A weaker consistency level is hidden until it has keys."""
+    """The page names no consistency level until a weaker one has keys."""
     levels = each("#databases tbody td:first-child", "firstChild.textContent")
     browser.ask("Page.navigate", url=f"http://127.0.0.1:{node.http}/")
-    browser.wait(f"{levels}.join() === 'strong'")
+    browser.wait(f"{levels}.join() === 'all'")
     node.ask("SELECT quorum", "SET name john")
     browser.wait(f"{levels}.join() === 'strong,quorum'")
 
