@@ -222,10 +222,12 @@ fn every_kind_of_message_is_in_a_group_that_fits() {
     assert_eq!(
         links,
         [
+            "AllStrong",
             "Cluster",
             "ClusterPort",
             "Health",
             "Hello",
+            "NewDirectory",
             "Ping",
             "Pong",
             "Receiving",

@@ -1,5 +1,6 @@
 //! Tests of torn requests: a client sends a request in two parts, or sends only the first part.
 
+use base::probe::{Mutant, plant};
 use sim::{
     case::{Case, Dialect, Op, Options, Step, Then, Torn},
     history::Outcome,
@@ -36,6 +37,7 @@ fn half_a_request_has_no_effect() {
         for (dialect, then) in [
             (Dialect::Resp, Then::Close),
             (Dialect::Resp, Then::Reset),
+            (Dialect::Text, Then::Close),
             (Dialect::Text, Then::Reset),
         ] {
             let case = case(dialect, Torn { permille, then });
@@ -64,11 +66,13 @@ fn the_second_half_of_a_request_makes_it_whole() {
     }
 }
 
-/// Shows that the tests above can fail. In the text protocol the end of input ends a line, so this half is a complete
-/// request, which is not in the history.
+/// Shows that the tests above can fail. With the bug, this half is a complete request, which is not in the history.
 #[test]
 fn an_effect_of_half_a_request_is_found() {
     let case = case(Dialect::Text, Torn { permille: 800, then: Then::Close });
-    let failure = run_case(&case, Simulator::Event, false).failure.expect("a value from nowhere");
+    plant(Some(Mutant::RunsCutLine));
+    let failure = run_case(&case, Simulator::Event, false).failure;
+    plant(None);
+    let failure = failure.expect("a value from nowhere");
     assert_eq!((failure.oracle, failure.key.as_deref()), ("linear", Some("k in database 1")));
 }

@@ -408,6 +408,8 @@ named! {
         ForgetsShards => "forgets_shards",
         /// STRONGDATABASES is acknowledged although a member has not confirmed it.
         SwitchesWithoutAll => "switches_without_all",
+        /// A write runs although the input ends in the middle of its line.
+        RunsCutLine => "runs_cut_line",
         /// The numbers 1 and 2 are opened while a member of the last release can write to the levels under them.
         OpensDuringUpgrade => "opens_during_upgrade",
         /// The numbers 1 and 2 are opened although the levels have keys.

@@ -125,7 +125,10 @@ impl Connection {
             return replies;
         }
         let bytes = world.net.read(self.end, usize::MAX);
-        world.record(world.client_host(), EventKind::Reply, self.end as u32, &bytes);
+        // Without shards, the replies of the trace are those of the history, which has none of these connections.
+        if world.case.shards.is_some() {
+            world.record(world.client_host(), EventKind::Reply, self.end as u32, &bytes);
+        }
         self.input.extend(bytes);
         let (mut rest, mut taken) = (&self.input[..], 0);
         while let Some(reply) = parse(&mut rest) {

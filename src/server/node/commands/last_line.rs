@@ -5,6 +5,7 @@ use super::{
     call::{Call, Request},
     pause::starts_writes,
 };
+use base::probe::{Mutant, planted};
 
 const UNFINISHED: &str = "ERR the last line has no line ending, so it may have been cut off; nothing changed. End \
     it with a newline";
@@ -37,8 +38,9 @@ const ADMIN_READS: [&str; 20] = [
 pub(super) fn refuse_change(call: &mut Call<'_>, request: Request<'_>) -> bool {
     let Request { called, args, .. } = request;
     let Some(client) = call.node.clients.table.get(call.link) else { return false };
-    let is_refused =
+    let changes =
         starts_writes(call.node, &client.connection, called, args) || administers(request);
+    let is_refused = changes && !planted(Mutant::RunsCutLine);
     if is_refused {
         call.connection().begin_reply();
         call.fail(request, UNFINISHED);

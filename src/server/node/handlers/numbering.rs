@@ -113,7 +113,7 @@ fn lists_other_shards(node: &Node) -> bool {
 
 /// Returns whether the numbers are open, if this node has to store that for the cluster now.
 fn value_to_store(node: &mut Node, now: Now) -> Option<bool> {
-    if !node.numbering.is_pending() || !has_fixed_numbers(node) {
+    if !node.numbering.is_pending() {
         return None;
     }
 
@@ -146,12 +146,15 @@ fn value_to_store(node: &mut Node, now: Now) -> Option<bool> {
     let is_open_peer = |peer: &Peer| peer.all_are_strong && !peer.is_new;
     let is_open_somewhere = node.numbering.is_open() || node.peers.iter().any(is_open_peer);
     let is_open_everywhere = is_unset && is_open_somewhere && are_all_new_or_open;
-    if is_open_everywhere || are_levels_empty(node, now) || planted(Mutant::OpensOverKeys) {
+    let may_open = |node| are_levels_empty(node, now) || planted(Mutant::OpensOverKeys);
+    if is_open_everywhere || (has_fixed_numbers(node) && may_open(node)) {
         return Some(true);
     }
 
     // A new cluster that joins as a shard has stored that its numbers are open, so the first shard must override that.
-    let is_known_closed = !is_open_somewhere && !node.numbering.is_new();
+    // A leader with a new directory has no value of its own, and goes by all of its peers.
+    let has_heard_all = node.peers.iter().all(|peer| peer.links.is_live());
+    let is_known_closed = !is_open_somewhere && (!node.numbering.is_new() || has_heard_all);
     (is_unset && is_known_closed && lists_other_shards(node)).then_some(false)
 }
 

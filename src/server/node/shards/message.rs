@@ -119,7 +119,7 @@ net::messages! {
         pub(super) bytes: u64,
         /// The `max-memory` setting; 0 for no limit.
         pub(super) memory_max: u64,
-        /// Whether the numbers 1 and 2 are open. Only a leader of protocol 22 looks at that.
+        /// Whether the database numbers 1 and 2 are open.
         pub(super) all_are_strong: bool,
         /// A shard to which this one can't move slots, and why.
         pub(super) obstacle: Option<(ShardId, Obstacle)> as Omitted,

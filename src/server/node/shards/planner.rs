@@ -6,6 +6,7 @@ use super::{
     survey::{Survey, SurveyResult},
 };
 use crate::monitoring::problems::size;
+use crate::numbering;
 use base::{
     members::Votes,
     probe::{Mutant, planted},
@@ -106,8 +107,12 @@ impl Planner<'_> {
     /// Returns the joining clusters that may be asked to become a shard. There are none until the assignment has the
     /// addresses of the first shard, which they will need.
     pub(super) fn invited(&self, assignment: &TargetAssignment) -> Vec<ShardId> {
+        // A cluster must not bring open database numbers into one that has yet to store that its own are closed.
+        let has_numbering =
+            numbering::KEYS.iter().any(|key| assignment.catalog.value(key).is_some());
+        let fits = |state: &State| has_numbering || state.all_are_strong == self.own.all_are_strong;
         let is_suitable = |shard: &&Shard| {
-            self.candidate(shard.id).is_some_and(|state| !state.role.lacks_users)
+            self.candidate(shard.id).is_some_and(|state| !state.role.lacks_users && fits(state))
                 && self.is_free(assignment, shard.id)
                 && self.objection(assignment, shard).is_none()
         };
