@@ -178,7 +178,8 @@ fn a_start_after_a_graceful_stop_is_clean() {
     assert_eq!(process.wait().code(), Some(0));
     let verified = quorate(&["verify".as_ref(), nodes.directory(0).as_os_str()]);
     assert_eq!(verified.code, Some(0), "{}", verified.stderr);
-    for part in ["closed by a clean stop", "records     1;", "result      intact"] {
+    // The second record says that the databases 1 and 2 are open.
+    for part in ["closed by a clean stop", "records     2;", "result      intact"] {
         assert!(verified.stdout.contains(part), "no {part:?} in {}", verified.stdout);
     }
     nodes.restart(0);

@@ -12,7 +12,7 @@ use super::common::{Nodes, private_file, wait_for, wait_until};
 
 const PROTOCOLS: [&str; 2] = ["resp2", "resp3"];
 
-fn connect(nodes: &Nodes, node: usize, db: u8, protocol: &str) -> Connection {
+fn connect(nodes: &Nodes, node: usize, db: u16, protocol: &str) -> Connection {
     let url = format!("redis://127.0.0.1:{}/{db}?protocol={protocol}", nodes.ports[node]);
     Client::open(url).and_then(|client| client.get_connection()).expect("it connects")
 }
@@ -66,10 +66,10 @@ fn pipelines_scans_and_levels() -> RedisResult<()> {
         assert_eq!(pipe.query::<Vec<i64>>(&mut client)?, (0..500).collect::<Vec<i64>>());
         let found: RedisResult<BTreeSet<String>> = client.scan_match("key:1*")?.collect();
         assert_eq!(found?.len(), 111);
-        let mut eventual = connect(&nodes, 0, 2, protocol);
+        let mut eventual = connect(&nodes, 0, 1002, protocol);
         assert_eq!(eventual.get::<_, Option<i64>>("key:1")?, None, "databases are apart");
         let error = eventual.incr::<_, _, i64>("n", 1).expect_err("it reads before it writes");
-        assert!(error.to_string().contains("needs the strong database"), "{error}");
+        assert!(error.to_string().contains("needs a strong database"), "{error}");
         let told: String = redis::cmd("INFO").arg("server").query(&mut client)?;
         assert!(told.contains("redis_version:7"), "{told}");
         let mut atomic = redis::pipe();

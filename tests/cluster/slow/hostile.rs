@@ -109,7 +109,7 @@ fn nonsense_does_no_harm() {
     assert!(nodes.process(0).is_running());
     wait_until("a line about the false hello", || {
         // While many connections have not identified themselves, further ones are closed.
-        send_and_leave(port, &hello(7, 1, b"evil:1\nevil:2\x1b[31m\n\n21 evil:2"));
+        send_and_leave(port, &hello(7, 1, b"evil:1\nevil:2\x1b[31m\n\n22 evil:2"));
         nodes.process(0).logged().lines().any(|line| {
             line.contains("refused a node") && line.contains("0000000000000007 (evil:1, evil:2")
         })
