@@ -30,6 +30,8 @@ type Keys = BTreeMap<String, u128>;
 pub(super) struct Copies {
     /// For each node, its applied position and the version of its tables when it was last checked.
     seen: Vec<Option<(Position, Version)>>,
+    /// The nodes that were promoted copies when they were last checked.
+    promoted: BTreeSet<usize>,
     /// What the source had, by writer and step.
     states: BTreeMap<(usize, u64), Keys>,
     /// For each cluster of the target, a committed entry after which it had a complete copy.
@@ -62,7 +64,10 @@ impl Copies {
             let is_copy = world.case.is_of_target(id) || tables.metadata.following().epoch() > 0;
             let is_promoted =
                 tables.metadata.following().epoch() > 0 && !tables.metadata.following().is_on();
-            if !is_copy || is_promoted {
+            // The turn that demotes a cluster may also have committed its last writes.
+            let was_promoted = self.promoted.remove(&id);
+            self.promoted.extend(is_promoted.then_some(id));
+            if !is_copy || is_promoted || was_promoted {
                 for (number, writer) in owned(writers, tables) {
                     self.states
                         .entry((number, writer.step_in(tables)))
