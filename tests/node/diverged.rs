@@ -75,7 +75,9 @@ fn is_noticed(scenario: Scenario) -> bool {
     cluster.crash(1);
     cluster.advance(Millis(5000));
     assert_eq!(term(&cluster), before, "it neither campaigns nor votes");
-    assert_eq!(ask(&mut cluster, HOLDER, "KEYS *"), "first\nEND\n", "it keeps its writes");
+    assert!(ask(&mut cluster, HOLDER, "KEYS *").starts_with("NOREPLICAS"));
+    let own = ask(&mut cluster, HOLDER, "READONLY\nKEYS *");
+    assert_eq!(own, "OK\nfirst\nEND\n", "it keeps its writes");
     true
 }
 

@@ -71,9 +71,9 @@ fn empty_tables_are_a_copy_although_no_leader_has_founded_the_log() {
     assert!(has_formed(&cluster) && cluster.leader().is_none());
     cluster.crash(0);
     let client = cluster.connect(1);
-    cluster.send(client, b"DBSIZE\n");
+    cluster.send(client, b"READONLY\nDBSIZE\n");
     cluster.advance(Millis(5000));
-    assert_eq!(cluster.take_received(client), b"0\n");
+    assert_eq!(cluster.take_received(client), b"OK\n0\n");
 }
 
 #[test]

@@ -8,7 +8,10 @@ use base::{
 };
 use harness::cluster::{Cluster, Setup};
 
-use crate::{shards::Shards, stage::Stage};
+use crate::{
+    shards::Shards,
+    stage::{OWN_CLOCKS, Stage},
+};
 
 /// Its slot is among those that the second shard is to get.
 const KEY: &str = "{a}";
@@ -19,7 +22,8 @@ fn levels(cluster: &Cluster, node: usize) -> Option<&Levels> {
 
 /// The second shard has joined, and has no slot yet. Both databases have a key, and have had another one.
 fn before_move() -> Shards {
-    let mut cluster = Cluster::new(Setup { clusters: 2, slots: 2, ..Setup::default() });
+    let mut cluster =
+        Cluster::new(Setup { clusters: 2, slots: 2, timing: OWN_CLOCKS, ..Setup::default() });
     cluster.advance(Millis(200));
     let mut shards = Shards(cluster);
     assert_eq!(

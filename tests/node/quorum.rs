@@ -93,6 +93,9 @@ impl Play {
         let mut rng = Rng::new(seed);
         let nodes = if rng.below(4) == 0 { 5 } else { 3 };
         let mut setup = Setup { nodes, slots: 4, ..Setup::default() };
+        if seed.is_multiple_of(2) {
+            setup.timing = crate::stage::OWN_CLOCKS;
+        }
         if rng.below(2) == 0 {
             setup.limits.requests_size_max = 1;
         }

@@ -2,7 +2,9 @@
 
 use std::cell::Cell;
 
-use crate::stage::Stage;
+use harness::cluster::Setup;
+
+use crate::stage::{OWN_CLOCKS, Stage};
 
 const CREATE: &str = "FT.CREATE i SCHEMA n NUMERIC t TAG";
 const COUNT: &str = "FT.SEARCH i * LIMIT 0 0";
@@ -108,7 +110,7 @@ fn an_index_follows_undo_expiry_swaps_and_flushes() {
 
 #[test]
 fn an_index_follows_its_own_clock_through_expiries_that_the_leader_has_not_logged() {
-    let mut stage = Stage::new(1, 3);
+    let mut stage = Stage::of(Setup { timing: OWN_CLOCKS, ..Setup::default() });
     let follower = stage.followers(0)[0];
     fill(&mut stage, 3);
     let expiries = "HEXPIRE d1 5 FIELDS 1 t;HEXPIRE d1 10 FIELDS 1 n;EXPIRE d2 5";
@@ -193,7 +195,7 @@ fn no_shard_deletes_documents_for_a_user_who_may_not_delete_all() {
 
 #[test]
 fn dropping_an_index_deletes_the_documents_that_only_the_leader_sees_expired() {
-    let mut stage = Stage::new(1, 3);
+    let mut stage = Stage::of(Setup { timing: OWN_CLOCKS, ..Setup::default() });
     let (leader, follower) = (stage.leader(0), stage.followers(0)[0]);
     fill(&mut stage, 3);
     let create = "FT.CREATE i FILTER '@n<3' SCHEMA n NUMERIC";

@@ -2,7 +2,7 @@
 
 use base::{probe::Mutant, time::Millis};
 
-use crate::{shards::Shards, three::holds_but_not_with};
+use crate::{shards::Shards, stage::OWN_CLOCKS, three::holds_but_not_with};
 
 impl Shards {
     /// The replies to some requests in a database.
@@ -208,7 +208,8 @@ fn a_write_is_not_in_doubt_because_its_host_hands_over_the_lead() {
 
 #[test]
 pub(crate) fn a_write_wins_over_earlier_ones_of_its_node_at_another_host() {
-    let mut shards = Shards::new(2);
+    let mut shards = Shards::apart_with(2, OWN_CLOCKS);
+    shards.add(1);
     let (key, host, client) = (shards.key_of(1), shards.leader(1), shards.connect_to(2, 1));
     shards.0.set_clock(host, 20_000);
     shards.part(host, 3..6);

@@ -1,6 +1,7 @@
 //! Several shards in memory: what clients see while slots move and leaders fail.
 
 use base::{
+    limits::Timing,
     shards::{Phase, ShardId},
     slot::Slot,
     time::Millis,
@@ -17,8 +18,17 @@ pub(crate) struct Shards(pub(crate) Cluster);
 impl Shards {
     /// None is a shard of another one yet.
     pub(crate) fn apart(clusters: usize) -> Self {
-        let mut cluster =
-            Cluster::new(Setup { nodes: NODES, clusters, slots: SLOTS, ..Setup::default() });
+        Self::apart_with(clusters, Timing::DEFAULT)
+    }
+
+    pub(crate) fn apart_with(clusters: usize, timing: Timing) -> Self {
+        let mut cluster = Cluster::new(Setup {
+            nodes: NODES,
+            clusters,
+            slots: SLOTS,
+            timing,
+            ..Setup::default()
+        });
         cluster.advance(Millis(3000));
         Self(cluster)
     }

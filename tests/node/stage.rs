@@ -3,7 +3,7 @@
 //! There are four slots. Shard 1 gets slot 2 and then slot 3, and shard 2 gets slot 3 of that one.
 
 use base::{
-    limits::Limits,
+    limits::{Limits, Timing},
     shards::ShardState,
     slot::Slot,
     time::{Instant, Millis},
@@ -11,6 +11,10 @@ use base::{
 use harness::cluster::{Cluster, Setup, Step, Wire};
 
 const SLOTS: u32 = 4;
+/// Nodes use their own clocks unless those are wrong. So a test can show with seconds what a difference of milliseconds
+/// does in production.
+pub(crate) const OWN_CLOCKS: Timing =
+    Timing { skew_tolerated: Timing::DEFAULT.skew_max, ..Timing::DEFAULT };
 
 pub(crate) struct Stage {
     pub(crate) cluster: Cluster,
