@@ -313,7 +313,7 @@ fn outcome(op: &Op, reply: Reply) -> Outcome {
 /// Returns the outcome that the error `line` stands for, or `None` if `op` must never get this error.
 fn error(op: &Op, line: &str) -> Option<Outcome> {
     if *op == Op::DbSize {
-        return None;
+        return line.starts_with(NO_REPLICAS).then_some(Outcome::Refused);
     }
     let batch = matches!(op, Op::GetBoth { .. } | Op::InOrder { .. } | Op::Transact { .. });
     let alone = op.is_read() && (op.key().is_some() || batch);

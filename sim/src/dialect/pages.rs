@@ -1,13 +1,17 @@
 //! Decodes the replies to SCAN and KEYS.
 
-use super::{LIST_END, Reply, line, resp, text_list};
+use super::{LIST_END, NO_REPLICAS, Reply, line, resp, text_list};
 use crate::{
     case::{Dialect, Op},
     history::Outcome,
 };
 
-/// Decodes the reply at the front of `bytes`. SCAN and KEYS never fail, since a node reads its own replica.
+/// Decodes the reply at the front of `bytes`. SCAN and KEYS may fail only for lack of a majority.
 pub(super) fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome, usize)> {
+    let (first, size) = line(bytes, b"\n")?;
+    if first.trim_start_matches('-').starts_with(NO_REPLICAS) {
+        return Some((Outcome::Refused, size));
+    }
     let goes_on = matches!(op, Op::Scan { .. });
     let (next, list, size) = match dialect {
         Dialect::Resp => of_resp(goes_on, bytes)?,
@@ -74,6 +78,17 @@ mod tests {
 
     fn scan(cursor: u64, prefix: &str) -> Op {
         Op::Scan { cursor, count: 7, prefix: prefix.to_owned() }
+    }
+
+    #[test]
+    fn a_node_without_a_majority_may_refuse() {
+        for op in [scan(0, ""), Op::Keys { prefix: String::new() }] {
+            assert_eq!(
+                decode(Dialect::Resp, &op, b"-NOREPLICAS x\r\n"),
+                Some((Outcome::Refused, 15))
+            );
+            assert_eq!(decode(Dialect::Text, &op, b"NOREPLICAS x\n"), Some((Outcome::Refused, 13)));
+        }
     }
 
     #[test]

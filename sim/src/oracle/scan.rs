@@ -182,6 +182,12 @@ fn fingerprint(databases: Databases<'_>, db: Db) -> u128 {
 
 /// Checks all SCAN iterations, and all replies to KEYS and DBSIZE.
 pub fn check(observed: &Observed) -> Result<(), Failure> {
+    let is_listing = |op: &Op| matches!(op, Op::DbSize | Op::Keys { .. } | Op::Scan { .. });
+    let mut eventual = observed.history.iter().filter(|it| it.db == 2 && is_listing(&it.op));
+    if let Some(entry) = eventual.find(|entry| entry.outcome == Outcome::Refused) {
+        let detail = format!("n{} refused {:?}, which needs no majority", entry.node, entry.op);
+        return Err(Failure::new(super::Kind::Safety, ORACLE, &detail));
+    }
     let iterations = iterations(&observed.history);
     let sizes = observed.history.iter().enumerate().filter(|(_, entry)| entry.op == Op::DbSize);
     let sizes: Vec<(usize, &Entry)> = sizes.collect();
@@ -517,6 +523,9 @@ mod tests {
         };
         assert_eq!((size(2), size(3)), (None, None));
         assert!(size(1).is_some() && size(4).is_some());
+        let refused = samples::get("", 0, (10, 20), Outcome::Refused).asking(Op::DbSize);
+        assert_eq!(violation(vec![Entry { db: 0, ..refused.clone() }], vec![]), None);
+        assert!(violation(vec![refused], vec![]).is_some_and(|why| why.contains("no majority")));
     }
 
     #[test]
