@@ -75,7 +75,9 @@ impl Node {
     fn hang_up(&mut self, now: Now, link: LinkId, reason: Hangup) {
         let member = self.links.peer(link).map(|open| open.side().member());
         let who = member.flatten().map_or("a stranger", |id| self.members.name(id));
-        tracing::warn!(from = who, "node connection closed: {reason}");
+        if self.peers.refusal_log.admits(now.mono, format!("{who}: {reason}").as_bytes()) {
+            tracing::warn!(from = who, "node connection closed: {reason}");
+        }
         if member == Some(None) { self.links.turn_away(link) } else { self.close(now, link) }
     }
 
