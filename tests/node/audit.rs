@@ -62,8 +62,8 @@ fn each_request_is_logged_once_with_its_outcome() {
         for (sent, logged) in [
             ("SET k v\r\nCONFIG GET timeout", &[][..]),
             ("FLUSHALL", &["FLUSHALL|0|done|default"]),
-            ("SELECT 1001\r\nFLUSHDB", &["FLUSHDB|1|done|default"]),
-            ("SELECT 1002\r\nFLUSHDB", &["FLUSHDB|2|done|default"]),
+            ("SELECT 1001\r\nFLUSHDB", &["FLUSHDB|1001|done|default"]),
+            ("SELECT 1002\r\nFLUSHDB", &["FLUSHDB|1002|done|default"]),
             (
                 "SWAPDB 0 99\r\nGET k\r\nSWAPDB 0 3",
                 &["SWAPDB 0 99|0|refused|ERR|default", "SWAPDB 0 3|0|done|default"],

@@ -67,7 +67,7 @@ fn a_request_is_sampled_once_at_the_node_of_its_client() {
     }
     let keys = sampled_keys(&mut stage, node);
     let counts = keys.split(", ").map(|row| Vec::from_iter(row.split(' ').step_by(2)).join(" "));
-    assert_eq!(Vec::from_iter(counts), [":0 :2", ":1 :2", ":2 :2", ":3 :2"], "{keys}");
+    assert_eq!(Vec::from_iter(counts), [":0 :2", ":3 :2", ":1001 :2", ":1002 :2"], "{keys}");
     for other in (0..6).filter(|other| *other != node) {
         assert_eq!(sampled_keys(&mut stage, other), "");
     }

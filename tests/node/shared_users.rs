@@ -259,8 +259,8 @@ pub(crate) fn a_member_that_has_heard_less_brings_no_user_back() {
     let mut shards = Shards::new(2);
     let leader = shards.leader(1);
     let [informed, late] = [1, 2].map(|ahead| 3 + (leader + ahead) % 3);
-    // Its record of the catalog wins over the later ones of the others.
-    shards.0.set_clock(late, 10_000);
+    // Its record of the catalog wins over the later ones of the others. A clock that is further ahead is corrected.
+    shards.0.set_clock(late, 900);
     part(&mut shards, late..late + 1, SECOND);
     assert_eq!(shards.ask(0, "ACL SETUSER ann on >a"), "+OK");
     [late, leader].into_iter().for_each(|node| part(&mut shards, node..node + 1, FIRST));
