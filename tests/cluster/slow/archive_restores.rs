@@ -105,6 +105,20 @@ fn move_copies(from: &TempDir, archive: &str) {
     }
 }
 
+/// Replaces a single node by one that began empty, because its archive was away at its first start.
+fn begin_empty(nodes: &mut Nodes, archive: &str) {
+    lose_disks(nodes);
+    let (away, name) = new_archive();
+    for copy in files(Path::new(archive), "") {
+        fs::rename(&copy, Path::new(&name).join(copy.file_name().expect("a name")))
+            .expect("it works");
+    }
+    nodes.start_all();
+    stop(nodes, 0);
+    move_copies(&away, archive);
+    nodes.start_all();
+}
+
 #[test]
 fn a_cluster_comes_back_whole_and_can_be_restored_again() {
     let (_folder, archive) = new_archive();
@@ -212,13 +226,12 @@ fn a_time_is_found_also_in_the_cluster_before_a_restore() {
 }
 
 #[test]
-fn empty_nodes_report_their_archive_and_are_never_taken_for_its_cluster() {
+fn a_cluster_that_began_empty_reports_its_archive_and_is_never_taken_for_the_old_one() {
     let (_folder, archive) = new_archive();
     let mut nodes = Nodes::start_with(1, &["--archive", &archive]);
     check(&nodes, 0, &["SET old v", "ACL SETUSER app on >pw ~* +@all"]);
     let (old, other, to) = (identity(&nodes), path(&nodes, "other"), address(&nodes));
-    lose_disks(&mut nodes);
-    nodes.start_all();
+    begin_empty(&mut nodes, &archive);
     wait_until("a problem", || has_problem(&nodes));
     wait_for_log(nodes.process(0), "archive_foreign");
     assert_eq!(
@@ -249,8 +262,7 @@ fn a_restore_into_a_cluster_can_be_repeated_after_it_has_failed() {
     let (_folder, archive) = new_archive();
     let mut nodes = Nodes::start_with(1, &["--archive", &archive]);
     fill(&nodes, 0, 20);
-    lose_disks(&mut nodes);
-    nodes.start_all();
+    begin_empty(&mut nodes, &archive);
     check(&nodes, 0, &["ACL SETUSER half on >pw ~key1* +@all"]);
     let args =
         ["restore", &archive, "--to", &address(&nodes), "--user", "half", "--password", "pw"];

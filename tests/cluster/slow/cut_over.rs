@@ -313,7 +313,10 @@ fn a_standby_takes_over_from_a_follower_of_another_cluster() {
     let circle = ["import", &url(new.ports[0]), "--follow", "--replace-all", "--to", &url(source)];
     expect_refusal(&quorate(&circle), 2, &["can't follow itself"]);
     expect_success(&quorate(&["cli", &source.to_string(), "--level", "quorum", "SET", "a", "1"]));
-    let done = cut_over(source, new.ports[0]);
+    expect_refusal(&cut_over(source, new.ports[0]), 2, &["keys at the levels", "--skip-levels"]);
+    let (from, to) = (url(source), url(new.ports[0]));
+    let done =
+        quorate(&["import", &from, "--cut-over", "--to", &to, "--max-pause=10s", "--skip-levels"]);
     expect_success(&done);
     assert!(done.stderr.contains("the weaker databases"), "{}", done.stderr);
     finish(writers, new.ports[0]);

@@ -306,7 +306,7 @@ fn a_dry_run_reports_the_setup_or_notes_what_it_may_not_ask() {
     assert_eq!(check["missing_commands"], json!({ "replicaof": 1 }));
 
     let reader = format!("redis://reader:sesame@127.0.0.1:{}", redis.port);
-    let told = run(&["import", &reader, "--dry-run"]).stdout;
+    let told = run(&["import", &reader, "--dry-run", "--db", "0"]).stdout;
     assert_eq!(told.lines().filter(|line| line.starts_with("note ")).count(), 5, "{told}");
 }
 

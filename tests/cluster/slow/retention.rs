@@ -24,9 +24,11 @@ fn ask_all(client: &mut Client, requests: &[&str]) {
     }
 }
 
-/// Starts a node whose archive is the folder `archive` beside its data directory. That folder does not exist yet.
+/// Starts a node whose archive is the folder `archive` beside its data directory. That folder does not exist yet,
+/// and an empty node would wait for it, so the node first forms its cluster without an archive.
 fn with_archive() -> (Nodes, PathBuf) {
-    let mut nodes = Nodes::prepare(1, &[]);
+    let mut nodes = Nodes::start(1);
+    nodes.kill(0);
     let root = nodes.data.path().join("archive");
     nodes.add_flag(&format!("--archive={}", root.display()));
     nodes.start_all();

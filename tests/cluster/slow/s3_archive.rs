@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::{
-    common::{Nodes, Process, wait_for, wait_for_strong, wait_until},
+    common::{Client, Nodes, Process, wait_for, wait_for_strong, wait_until},
     formats::unpack,
     minio::{ACCESS_KEY, Minio, SECRET_KEY},
 };
@@ -12,9 +12,10 @@ pub(crate) const ARCHIVE: &str = "s3://bucket/prefix";
 
 fn start(minio: &Minio, count: u16, flags: &[&str]) -> Nodes {
     let mut nodes = Nodes::prepare(count, &[&["--archive", ARCHIVE], flags].concat());
-    for node in 0..nodes.ports.len() {
-        nodes.adopt(node, Process::spawn(minio.command(&nodes.args(node))));
-    }
+    // An empty node answers only once its peers run.
+    let spawn = |node| Process::spawn(minio.command(&nodes.args(node)));
+    let all = Vec::from_iter((0..nodes.ports.len()).map(spawn));
+    all.into_iter().enumerate().for_each(|(node, process)| nodes.adopt(node, process));
     nodes.ports.iter().for_each(|port| wait_for_strong(*port));
     nodes
 }
@@ -110,22 +111,33 @@ fn a_store_that_hangs_is_a_problem_that_heals() {
 #[test]
 fn a_refused_login_is_a_problem_at_each_member_and_is_not_logged() {
     let Some(minio) = Minio::start() else { return };
-    let mut nodes = Nodes::prepare(2, &["--archive", ARCHIVE, "--log", "trace"]);
-    for node in 0..2 {
-        let mut command = minio.command(&nodes.args(node));
+    let spawn_refused = |args: &[String]| {
+        let mut command = minio.command(args);
         command.env("AWS_SESSION_TOKEN", "the-token");
-        nodes.adopt(node, Process::spawn(command));
+        Process::spawn(command)
+    };
+    let assert_no_secret = |said: &str| {
+        let secrets = [ACCESS_KEY, SECRET_KEY, "the-token"];
+        assert!(secrets.iter().all(|secret| !said.contains(secret)), "{said}");
+    };
+    // An empty node does not serve, because the archive may have its data.
+    let alone = Nodes::prepare(1, &["--archive", ARCHIVE, "--log", "trace"]);
+    let empty = spawn_refused(&alone.args(0));
+    wait_until("a node that waits", || empty.logged().contains("S3 refuses the login"));
+    assert!(Client::connect(alone.ports[0]).ask("GET k").starts_with("LOADING"));
+    assert_no_secret(&empty.logged());
+
+    let mut nodes = start(&minio, 2, &["--log", "trace"]);
+    nodes.kill_all(&[0, 1]);
+    for node in 0..2 {
+        nodes.adopt(node, spawn_refused(&nodes.args(node)));
     }
     for node in 0..2 {
         let status = || minio.quorate(&["status", &nodes.ports[node].to_string()]).stdout;
         let status = wait_for("a problem", || {
             Some(status()).filter(|it| it.contains("S3 refuses the login"))
         });
-        let said = status + &nodes.process(node).logged();
-        assert!(
-            [ACCESS_KEY, SECRET_KEY, "the-token"].iter().all(|secret| !said.contains(secret)),
-            "{said}"
-        );
+        assert_no_secret(&(status + &nodes.process(node).logged()));
     }
 }
 

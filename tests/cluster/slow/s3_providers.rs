@@ -14,7 +14,10 @@ const ARCHIVE: &str = "s3://bucket/main";
 
 fn start(store: &MockS3, count: u16, flags: &[&str]) -> Nodes {
     let mut nodes = Nodes::prepare(count, &[&["--archive", ARCHIVE], flags].concat());
-    (0..nodes.ports.len()).for_each(|node| spawn(store, &mut nodes, node));
+    // An empty node answers only once its peers run.
+    let launch = |node| Process::spawn(store.command(&nodes.args(node)));
+    let all = Vec::from_iter((0..nodes.ports.len()).map(launch));
+    all.into_iter().enumerate().for_each(|(node, process)| nodes.adopt(node, process));
     nodes.ports.iter().copied().for_each(wait_for_strong);
     nodes
 }
