@@ -355,8 +355,9 @@ fn the_newest_of_two_backups_wins_whole() {
     }
 }
 
+/// The node's own copy is replaced too, as a backup of its directory shows.
 #[test]
-fn a_restored_node_beside_a_running_majority_is_stuck_until_it_is_emptied() {
+fn a_restored_node_that_replaces_a_lost_disk_takes_the_data_of_the_cluster() {
     let mut nodes = Nodes::start(3);
     let (file, directory) = (path(&nodes, "backup"), nodes.directory(2).display().to_string());
     assert_eq!(nodes.client(0).ask("MSET deleted 1 changed old"), "OK");
@@ -367,14 +368,6 @@ fn a_restored_node_beside_a_running_majority_is_stuck_until_it_is_emptied() {
     assert_eq!(client.ask("DEL deleted"), "1");
     fs::remove_dir_all(&directory).expect("ours");
     run(&["restore", &file, "--data", &directory]);
-    nodes.restart(2);
-    let others = format!("are on localhost:{}, localhost:{}", nodes.ports[0], nodes.ports[1]);
-    wait_until("a stuck node", || nodes.client(2).info("strong").contains(&others));
-    assert!(nodes.client(2).ask("GET changed").starts_with("NOREPLICAS"));
-    assert_eq!(nodes.client(0).ask("GET changed"), "new");
-
-    nodes.kill(2);
-    fs::remove_dir_all(&directory).expect("ours");
     nodes.restart(2);
     nodes.wait_for_value("changed", "new");
     assert_eq!(nodes.client(2).ask("GET deleted"), "Not Found");

@@ -4,10 +4,13 @@
 //! backup, directly or by way of an empty node that has copied them. So until the new cluster is bootstrapped, a
 //! restored node refuses links with nodes that know of another bootstrap, and reports their names. A disaster recovery
 //! start needs all members, so it can't merge the two either.
+//!
+//! If a majority still votes, the cluster is running, and the backup has only replaced one lost disk. Then the node
+//! recovers like an empty one.
 
 use crate::advice::{Advice, Remedy};
 use base::{
-    members::{Members, Votes},
+    members::{Members, Quorums, Votes},
     record::NodeId,
 };
 use net::{
@@ -23,6 +26,8 @@ pub(crate) struct BackupGuard {
     directory_id: u64,
     /// The members that had the data of a formed cluster when they were last heard from.
     refused: Votes,
+    /// The members that were voting in that cluster.
+    voting: Votes,
 }
 
 impl BackupGuard {
@@ -71,7 +76,18 @@ impl BackupGuard {
         };
         let from = members.peers().find(is_caller)?;
         let theirs = &greeting.provenance;
-        if self.is_among(members.me(), theirs.directory_ids.iter().copied()) {
+        self.voting.retract(from);
+        if hello.formed && has_our_ids {
+            self.voting.add(from);
+        }
+        if Quorums::of(members.configuration()).is_met(self.voting) {
+            tracing::warn!(
+                "this node was restored from a backup, but a majority of its cluster runs with data of its \
+                 own: this node takes those. To go back to the backup, stop all nodes and restore it again, \
+                 with empty directories on the others"
+            );
+            self.lift();
+        } else if self.is_among(members.me(), theirs.directory_ids.iter().copied()) {
             // This node restarted just as the bootstrap was completing.
             self.lift();
         } else if theirs.identity.is_some()

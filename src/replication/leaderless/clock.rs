@@ -10,8 +10,9 @@
 //! databases. If no majority agrees on a time, the clock that has jumped is wrong. Among clocks that were never
 //! confirmed, the one that is ahead is wrong, since a value that expires too early is lost.
 //!
-//! A clock counts as wrong only at a minute's distance, but far less is enough to free a lock early. So among the clocks
-//! that are right, a node uses the median's time if its own is more than a second away. That has no other consequence.
+//! A clock counts as wrong only at a minute's distance, but far less is enough to free a lock early. So among the
+//! clocks that are right, a node uses the median's time if its own is more than a second away. That has no other
+//! consequence.
 
 use std::hash::{Hash, Hasher};
 

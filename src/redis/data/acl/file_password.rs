@@ -57,7 +57,8 @@ mod tests {
     use crate::acl::{AclFile, Edit, EditTarget, Users};
     use base::{record::Version, shards::Catalog};
 
-    /// Applies each line as ACL SETUSER default at a node whose file has the password `first`. Returns the stored rules.
+    /// Applies each line as ACL SETUSER default at a node whose file has the password `first`. Returns the stored
+    /// rules.
     fn stored(lines: &[&str]) -> Vec<u8> {
         let (mut users, initial) =
             (Catalog::default(), Users::new(Some(b"first")).initial().rules());

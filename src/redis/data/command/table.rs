@@ -332,7 +332,7 @@ const ROWS: &[Spec] = &specs! {
     "failover" -1 Server [] "admin noscript stale" ""
         "FAILOVER [TO host port] [options]" "Transfer leadership to another member; options: TIMEOUT ms, FORCE, ABORT";
     "strongdatabases" 2 Server [] "admin noscript no_multi" ""
-        "STRONGDATABASES ALL" "Open databases 1 and 2 in a cluster where these numbers once selected the levels; moves no keys";
+        "STRONGDATABASES ALL" "Open databases 1 and 2 where these numbers once selected the levels; moves no keys";
     "acl" -2 Server [] "" ""
         "ACL SETUSER|LIST|GETUSER|WHOAMI|..." "Show and change users, and what each may do";
     "cluster" -2 Server [] "" ""
