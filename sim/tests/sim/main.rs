@@ -18,6 +18,7 @@ mod spill;
 mod standby;
 mod status;
 mod torn;
+mod upgrade;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
