@@ -184,7 +184,9 @@ fn fingerprint(databases: Databases<'_>, db: Db) -> u128 {
 pub fn check(observed: &Observed) -> Result<(), Failure> {
     let is_listing = |op: &Op| matches!(op, Op::DbSize | Op::Keys { .. } | Op::Scan { .. });
     let mut eventual = observed.history.iter().filter(|it| it.db == 2 && is_listing(&it.op));
-    if let Some(entry) = eventual.find(|entry| entry.outcome == Outcome::Refused) {
+    if let Some(entry) = eventual.find(|entry| entry.outcome == Outcome::Refused)
+        && !observed.may_be_displaced
+    {
         let detail = format!("n{} refused {:?}, which needs no majority", entry.node, entry.op);
         return Err(Failure::new(super::Kind::Safety, ORACLE, &detail));
     }
