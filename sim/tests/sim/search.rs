@@ -72,18 +72,21 @@ fn bugs_in_the_states_of_an_index_are_found() {
 }
 
 #[test]
-fn bugs_of_paused_and_approximate_searches_are_found() {
+fn a_bug_of_approximate_searches_is_found() {
     let options =
         Options { without: Features::of(Feature::ALL), ..Options::with(&[Feature::Search]) };
-    for (mutant, oracle) in
-        [(Mutant::KeepsRemovedCode, "vectors"), (Mutant::SearchReadsLaterDocuments, "replies")]
-    {
-        let case = (0..300)
-            .map(|seed| Case::draw_with(seed, options))
-            .find(|case| failing_oracle(case, Some(mutant)) == Some(oracle))
-            .unwrap_or_else(|| panic!("{mutant:?} is not found"));
-        assert_eq!(failing_oracle(&case, None), None);
-    }
+    let case = (0..300)
+        .map(|seed| Case::draw_with(seed, options))
+        .find(|case| failing_oracle(case, Some(Mutant::KeepsRemovedCode)) == Some("vectors"))
+        .expect("a seed finds the bug");
+    assert_eq!(failing_oracle(&case, None), None);
+}
+
+#[test]
+fn a_paused_search_that_reads_later_documents_is_found() {
+    let case = Case::from_json(include_str!("regressions/later_documents.json")).expect("a case");
+    assert_eq!(failing_oracle(&case, Some(Mutant::SearchReadsLaterDocuments)), Some("replies"));
+    assert_eq!(failing_oracle(&case, None), None);
 }
 
 #[test]
