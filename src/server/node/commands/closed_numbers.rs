@@ -3,7 +3,7 @@
 //! The refusal also closes the connection. Some clients ignore the error, and would go on in database 0.
 
 use super::call::{Call, Outcome, Reply, Request, fail};
-use crate::{client::sleep::Delayed, numbering::Stored};
+use crate::{client::sleep::Delayed, connections::Connection, numbering::Stored};
 use data::{command::Selected, store::strong::StrongDb};
 
 /// The error of a node with a new directory, which learns from its cluster whether the numbers are open.
@@ -12,8 +12,8 @@ const NOT_JOINED: &str =
 
 /// Returns the database that a request asks for, if it is a SELECT of a closed number.
 #[inline]
-pub(super) fn selected_by(call: &Call<'_>, request: Request<'_>) -> Option<StrongDb> {
-    if call.node.strong.log().all_are_strong || request.called.name != "select" {
+pub(super) fn selected_by(connection: &Connection, request: Request<'_>) -> Option<StrongDb> {
+    if connection.strong.context.all_are_strong || request.called.name != "select" {
         return None;
     }
     Selected::closable(request.args.get(1)?)

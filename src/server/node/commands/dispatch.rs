@@ -148,7 +148,7 @@ fn run_server_command(call: &mut Call<'_>, request: Request<'_>, row: Row) -> bo
     if access::admit(call, request) {
         match access::refusal(call).filter(|_| !row.is(table::SETUP)) {
             Some(refusal) => call.fail(request, refusal),
-            None if let Some(db) = closed_numbers::selected_by(call, request) => {
+            None if let Some(db) = closed_numbers::selected_by(call.connection(), request) => {
                 call.answer(request, |call, reply| closed_numbers::select(call, db, reply));
             }
             None => call.answer(request, |call, reply| row.run(call, request.args, reply)),

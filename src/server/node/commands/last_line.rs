@@ -11,7 +11,7 @@ const UNFINISHED: &str = "ERR the last line has no line ending, so it may have b
     it with a newline";
 
 /// The administrative commands that only show something. All others count as changes, also those that are added later.
-const ADMIN_READS: [&str; 20] = [
+const ADMIN_READS: [&str; 19] = [
     "acl|dryrun",
     "acl|getuser",
     "acl|list",
@@ -29,7 +29,6 @@ const ADMIN_READS: [&str; 20] = [
     "latency|latest",
     "module|list",
     "monitor",
-    "role",
     "slowlog|get",
     "slowlog|len",
 ];

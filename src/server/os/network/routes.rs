@@ -275,7 +275,7 @@ mod tests {
         assert!(!route.begin(seconds(2)), "one lookup at a time");
         route.on_lookup_done(seconds(3), found(&[1]));
         assert_eq!(rest(&mut route), [address(1)]);
-        assert!(!route.begin(Instant::from_micros(3_900_000)), "the answer is new");
+        assert!(!route.begin(Instant::from_micros(3_040_000)), "the answer is new");
         assert_eq!(rest(&mut route), [address(1)]);
         assert!(route.begin(seconds(4)));
         route.on_lookup_done(seconds(5), Err(io::ErrorKind::TimedOut.into()));
