@@ -97,7 +97,9 @@ impl Talk {
 
     fn with(setup: Setup) -> Self {
         let mut cluster = Cluster::new(setup);
-        // INFO differs before a node's first turn, which a request that is cut would not see.
+        // INFO differs until a node has logged its start, which a request that is cut would not see.
+        cluster.wake(0);
+        cluster.settle();
         cluster.wake(0);
         let client = cluster.connect(0);
         Self { cluster, client }
