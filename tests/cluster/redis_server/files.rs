@@ -176,7 +176,7 @@ fn a_member_saves_and_refuses_another_snapshot() {
         Client::connect(place.port).wait_for("SAVE", "OK");
         assert_eq!(place.ask_snapshot("GET k"), count.to_string());
     }
-    assert!(places[0].ask("CONFIG SET appendfsync everysec").contains("immutable"));
+    assert_eq!(places[0].ask("CONFIG SET appendfsync always"), "OK", "it syncs each write");
     let backup = fs::read(places[0].path("dump.rdb")).unwrap();
     Client::connect(places[0].port).wait_for("GET k", "3");
     stop(servers.remove(0));

@@ -303,7 +303,7 @@ fn a_server_that_accepts_members_keeps_and_syncs_its_data() {
     for (count, flags) in [("1", "--save --secret-file secret"), ("2", "--save --trust-network")] {
         let _server = place.start(flags);
         assert_eq!(place.ask("INCR starts"), count);
-        assert!(place.ask("CONFIG SET appendfsync everysec").contains("immutable"));
+        assert_eq!(place.ask("CONFIG SET appendfsync always"), "OK", "it syncs each write");
     }
 }
 

@@ -41,6 +41,8 @@ enum Parameter {
     /// `requirepass`: the password of the default user.
     Password,
     Setting(&'static SettingSpec),
+    /// `appendfsync`, which is fixed. A node accepts each value whose promise it keeps, and CONFIG GET shows its own.
+    Sync,
 }
 
 type Getter = fn(&Parameters<'_>) -> String;
@@ -56,10 +58,7 @@ static OTHERS: [(&str, Parameter); 18] = {
             }),
         ),
         ("activedefrag", Fixed(|_| "no".into())),
-        (
-            "appendfsync",
-            Fixed(|all| if all.settings.synced { "always" } else { "everysec" }.into()),
-        ),
+        ("appendfsync", Parameter::Sync),
         ("appendonly", Fixed(|_| "yes".into())),
         ("bind", Fixed(|all| all.address.ip().to_string())),
         ("cluster-enabled", Immutable(|_| "no".into())),
@@ -165,10 +164,16 @@ impl Parameters<'_> {
                 _ if value == self.value(parameter).as_bytes() => Ok(()),
                 Parameter::Setting(spec) => spec.set(&mut settings, value),
                 _ if value.eq_ignore_ascii_case(self.value(parameter).as_bytes()) => Ok(()),
+                Parameter::Sync
+                    if matches!(&value.to_ascii_lowercase()[..], b"everysec" | b"no") =>
+                {
+                    Ok(())
+                }
                 Parameter::Directive(_)
                 | Parameter::Fixed(_)
                 | Parameter::Immutable(_)
-                | Parameter::Password => Err(IMMUTABLE.into()),
+                | Parameter::Password
+                | Parameter::Sync => Err(IMMUTABLE.into()),
             };
             outcome.map_err(|why| SetError::Value { name, why })?;
         }
@@ -197,6 +202,7 @@ impl Parameters<'_> {
             Parameter::Password if self.settings.has_password => HIDDEN.to_owned(),
             Parameter::Password => String::new(),
             Parameter::Setting(spec) => spec.get(self.settings),
+            Parameter::Sync => if self.settings.synced { "always" } else { "everysec" }.to_owned(),
         }
     }
 }
@@ -220,6 +226,7 @@ pub fn parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
             Parameter::Ignored(_) => "any value that Redis accepts; it has no effect",
             Parameter::Immutable(_) => "no value (read-only, as in Redis)",
             Parameter::Password | Parameter::Setting(_) => "any valid value",
+            Parameter::Sync => "the current value, or a weaker one, which has no effect",
         };
         (name, accepted)
     })
@@ -279,6 +286,7 @@ mod tests {
             "maxclients 7",
             "save ''",
             "appendfsync Always",
+            "appendfsync everysec",
             "port 6379",
             "hz 20 list-max-listpack-size -1",
             "list-max-listpack-size 3 list-max-ziplist-size 4",
@@ -301,6 +309,7 @@ mod tests {
             ("maxmemory-clients 200%", "percentage argument must be less or equal to 100"),
             ("maxmemory-clients x", "argument must be a memory or percent value"),
             ("save 60", "Invalid save parameters"),
+            ("appendfsync sometimes", "can't set immutable config"),
             ("appendonly no", "can't set immutable config"),
             ("maxmemory 1 maxmemory 2", "'maxmemory') - duplicate parameter"),
             ("hz x HZ 2", "'HZ') - duplicate parameter"),
@@ -315,8 +324,12 @@ mod tests {
             let (_, parameter) = all().find(|(known, _)| *known == name).expect("a parameter");
             parameters.value(parameter)
         };
-        let names = ["hz", "list-max-listpack-size", "slowlog-max-len", "maxclients"];
-        assert_eq!(names.map(shown), ["20", "4", "0", "7"]);
+        let names =
+            ["hz", "list-max-listpack-size", "slowlog-max-len", "maxclients", "appendfsync"];
+        assert_eq!(names.map(shown), ["20", "4", "0", "7", "always"]);
+
+        parameters.settings.synced = false;
+        assert!(set(&mut parameters, "appendfsync always").is_err(), "the node would do less");
     }
 
     #[test]
