@@ -30,15 +30,16 @@ fn the_advice_of_the_status_opens_the_numbers_with_their_keys() {
     nodes.client(0).wait_for("GET missing", "Not Found");
 
     let mut client = nodes.client(0);
-    assert!(client.ask("SELECT 1").starts_with("ERR databases 1 and 2 are closed"));
-    assert!(client.try_ask("PING").is_err(), "the connection is closed");
+    for request in ["SELECT 1", "SET stray 1"] {
+        assert!(client.ask(request).starts_with("ERR databases 1 and 2 are closed"), "{request}");
+    }
 
     let text = wait_for("the problem", || advice(&nodes));
-    let (_, steps) = text.split_once(", run ").expect("a command");
-    let (open, rest) = steps.split_once(", and copy the keys with ").expect("two commands");
-    let (copy, _) = rest.split_once(". To stay").expect("an alternative");
-    let program = concat!(env!("CARGO_BIN_EXE_quorate"), " ");
-    run_with_input("sh", &["-c", &format!("{open} && {copy}").replace("quorate ", program)], b"");
+    let (_, steps) = text.split_once(", and run: ").expect("commands");
+    let (commands, _) = steps.split_once(". Then check").expect("a last step");
+    let commands = commands.replace("quorate ", concat!(env!("CARGO_BIN_EXE_quorate"), " "));
+    let folder = nodes.data.path().display();
+    run_with_input("sh", &["-c", &format!("cd {folder} && {commands}")], b"");
 
     assert_eq!(advice(&nodes), None);
     for (db, level) in [("1", "quorum"), ("2", "eventual")] {

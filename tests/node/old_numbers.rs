@@ -94,13 +94,13 @@ fn a_select_waits_until_a_new_cluster_has_formed_even_if_a_level_has_keys_by_the
     assert_eq!(advice(&mut stage, 1), None);
 
     let refused = stage.send(1, "SELECT 1;SET k 1");
-    assert_eq!(stage.heard(refused), "-NOREPLICAS");
-    assert!(stage.cluster.is_closed(refused));
+    assert_eq!(stage.heard(refused), "-NOREPLICAS -NOREPLICAS");
 
     let waiting = stage.send(1, "SELECT 1;RPUSH k 1");
     start(&mut stage, 2);
     stage.run(2000);
     assert_eq!(stage.heard(waiting), "+OK :1");
+    assert!(stage.cluster.is_closed(refused), "its client has to repeat SELECT");
     assert_eq!(stage.ask(0, "EXISTS k;SELECT 1;EXISTS k"), ":0 +OK :1");
 }
 
@@ -115,15 +115,18 @@ fn keys_at_a_level_keep_the_numbers_closed_until_they_are_gone() {
         }
 
         // The client must not go on in database 0.
-        let client = stage.send(1, "SELECT 2;SET stray 1");
-        assert!(stage.heard_in_full(client).starts_with("-ERR databases 1 and 2 are closed"));
-        assert!(stage.cluster.is_closed(client));
+        let client = stage.send(1, "SELECT 2;SET stray 1;GET k;MULTI;FLUSHALL");
+        let replies = stage.heard_in_full(client);
+        assert_eq!(replies.matches("-ERR databases 1 and 2 are closed").count(), 5, "{replies}");
+        stage.send_more(client, "PING;SELECT 0;EXISTS stray");
+        stage.run(100);
+        assert_eq!(stage.heard(client), "+PONG +OK :0");
         assert_eq!(stage.ask(1, "MULTI;SELECT 1;SET stray 1"), "+OK -ERR +QUEUED");
         assert_eq!(stage.ask(1, "SET a 1;MOVE a 1;SWAPDB 0 2;EXISTS stray"), "+OK -ERR -ERR :0");
 
         let advice = advice(&mut stage, 1).expect("the problem is shown");
         assert!(
-            advice.contains("1 at the level quorum") && advice.contains("quorum=1. To"),
+            advice.contains("1 at the level quorum") && advice.contains("quorum=1. Then"),
             "{advice}"
         );
         assert_eq!(stage.ask(2, "SELECT 1001;GET k"), "+OK v");

@@ -1,7 +1,7 @@
 //! The database numbers 1 and 2 in a cluster where they once selected the levels quorum and eventual.
 //!
 //! Such a cluster keeps them *closed* while it has keys at those levels. A node that has been upgraded then refuses
-//! SELECT and closes the connection, and one that has not still selects a level. So a tool asks before it uses them.
+//! SELECT and the requests after it, and one that has not still selects a level. So a tool asks before it uses them.
 
 use std::io;
 
@@ -23,7 +23,7 @@ pub fn are_closed(
     if !ask()? {
         return Ok(false);
     }
-    // SELECT waits for the decision. It gets a connection of its own, because a refusal closes that.
+    // SELECT waits for the decision. It gets a connection of its own, because a refusal makes that useless.
     let _ = Connection::connect(node, options, BUSY_TIMEOUT)
         .and_then(|mut other| other.call(&["SELECT", "1"]));
     ask()

@@ -43,8 +43,10 @@ fn for_keys(node: &Node, open: &str) -> Advice {
             Vec::from_iter(counts).join(", ")
         ),
         format!(
-            "stop the clients of these databases, run {open}, and copy the keys with quorate backup --from {own} - | \
-             quorate restore - --to {own}{}. To stay at a level, skip the copy, and select 1001 or 1002",
+            "stop the clients of these databases, make sure that max-memory has room for a second copy of the keys, \
+             and run: quorate backup --from {own} levels.backup && {open} && quorate restore levels.backup --to \
+             {own}{}. Then check the keys, and send FLUSHDB at the levels. To stay at a level, only open the \
+             numbers, and select 1001 or 1002",
             String::from_iter(flags)
         ),
     )

@@ -16,7 +16,7 @@ use data::{acl::WRONG_PASSWORD, command::Selected, store::strong::StrongDb};
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) enum Delayed {
     Ok,
-    /// The refusal of a SELECT of a closed number, after which the connection is closed.
+    /// The refusal of a SELECT of a closed number, which leaves the connection in that closed database.
     Select {
         db: StrongDb,
         refusal: &'static str,
@@ -63,8 +63,8 @@ impl Sleeps {
         for (_, caller, reply) in
             self.open.extract_if(.., |(until, ..)| stops || *until <= now.mono)
         {
-            if matches!(reply, Delayed::Select { .. }) {
-                table.change(caller.0, |client| client.connection.shut());
+            if let Delayed::Select { db, .. } = reply {
+                table.change(caller.0, |client| client.connection.select(Selected::Strong(db)));
             }
             table.reply(caller, |writer| match reply {
                 Delayed::Ok => writer.ok(),

@@ -36,6 +36,12 @@ impl Server for Call<'_> {
             {
                 true
             }
+            Ok(called)
+                if closed_numbers::is_selected(self.connection())
+                    && closed_numbers::refuse(self, Request { called, args, style }) =>
+            {
+                true
+            }
             Ok(called) if self.connection().has_pushes() => {
                 route_with_pushes(self, Request { called, args, style })
             }
@@ -63,8 +69,10 @@ impl Server for Call<'_> {
         let is_refused = access::refusal(self).is_some();
         let is_paused = self.node.clients.client_pause.is_on();
         let connection = self.connection();
-        let takes_runs =
-            connection.is_ordinary() && !connection.is_abandoned() && connection.db() == Db::STRONG;
+        let takes_runs = connection.is_ordinary()
+            && !connection.is_abandoned()
+            && connection.db() == Db::STRONG
+            && !closed_numbers::is_selected(connection);
         if takes_runs && !is_observed && !is_refused && !is_paused {
             let taken = strong::submit_run(self, requests);
             if taken > 0 {

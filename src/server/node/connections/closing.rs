@@ -27,7 +27,8 @@ pub(crate) fn check_readers(now: Instant, all: &mut Connections) {
 }
 
 impl Connections {
-    /// Sets whether the numbers 1 and 2 are open. If they are closed, so are the connections that have selected one.
+    /// Sets whether the numbers 1 and 2 are open. A change closes the connections that have selected one, so that their
+    /// clients repeat SELECT.
     pub(crate) fn renumber(&mut self, all_are_strong: bool) {
         let mut affected = Vec::new();
         self.change_all(|link, client| {

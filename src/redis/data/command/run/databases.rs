@@ -35,9 +35,8 @@ pub enum Selected {
 impl Selected {
     /// The error for the numbers 1 and 2 while they are closed.
     pub const CLOSED: &str = "ERR databases 1 and 2 are closed, because these numbers used to select the levels \
-        quorum and eventual. To open them, send STRONGDATABASES all, and copy the keys with: quorate backup --from \
-        NODE - | quorate restore - --to NODE --only-db quorum=1 --only-db eventual=2. To stay at a level, select \
-        1001 or 1002";
+        quorum and eventual. Open them with STRONGDATABASES all and copy their keys, in the steps that quorate status \
+        prints. To stay at a level, select 1001 or 1002";
 
     /// Resolves a database number or the name of a consistency level. The numbers 1 and 2 are closed unless
     /// `all_are_strong` is set.

@@ -283,12 +283,12 @@ impl Connection {
         }
     }
 
-    /// Sets whether the numbers 1 and 2 are open. Returns true if they are closed, and the client has selected one.
+    /// Sets whether the numbers 1 and 2 are open. Returns true if that has changed, and the client has selected one.
     pub fn set_all_strong(&mut self, all_are_strong: bool) -> bool {
-        self.strong.context.all_are_strong = all_are_strong;
+        let before = std::mem::replace(&mut self.strong.context.all_are_strong, all_are_strong);
         let current = (self.db == Db::STRONG).then_some(self.strong.context.db);
-        !all_are_strong
-            && current.into_iter().chain(self.strong.selects).any(Selected::can_be_closed)
+        let mut selected = current.into_iter().chain(self.strong.selects);
+        before != all_are_strong && selected.any(Selected::can_be_closed)
     }
 
     /// Returns the number of the selected database in ACL rules, where 1 and 2 also cover the levels.
