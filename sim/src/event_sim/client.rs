@@ -14,7 +14,7 @@ use crate::{
     case::{Dialect, FaultClass, Op, Step, Then, Torn},
     dialect,
     history::{Entry, Outcome},
-    oracle::{DisasterLoss, wait},
+    oracle::{DisasterLoss, scan, wait},
     trace::EventKind,
 };
 use base::members::Stage;
@@ -297,7 +297,7 @@ impl World<'_> {
             let (entry, received) = (&self.history[answered], &self.sim_clients[id].received);
             let decoded = dialect::decode(dialect, &entry.op, received);
             let unclear = match &decoded {
-                Some((Outcome::Refused, _)) => &[],
+                Some((Outcome::Refused, _)) if !scan::is_eventual_listing(entry) => &[],
                 Some((_, size)) => &received[..*size],
                 None => &received[..],
             };

@@ -456,7 +456,6 @@ impl World<'_> {
         let nodes = self.hosts.iter().enumerate();
         let voting = nodes.filter(|(_, host)| host.node.as_deref().is_some_and(votes_everywhere));
         let observed = Observed {
-            may_be_displaced: self.has_foreign_run(),
             settled,
             no_data_lost: !self.lost && self.case.config.core.len() == self.hosts.len(),
             voting: voting.map(|(id, _)| id).collect(),

@@ -20,8 +20,6 @@ use base::record::Record;
 pub struct Observed {
     /// Whether no node ever lost durable data. If so, no acknowledged write may be lost.
     pub no_data_lost: bool,
-    /// Whether a foreign directory has run, beside which a member may have been displaced and served no data.
-    pub may_be_displaced: bool,
     /// Whether all replicas became identical, so that their data is final.
     pub settled: bool,
     /// All requests, in the order in which they were sent.

@@ -180,13 +180,15 @@ fn fingerprint(databases: Databases<'_>, db: Db) -> u128 {
     }
 }
 
+/// Whether `entry` lists or counts the keys of the level eventual, which every serving member does without a majority.
+pub fn is_eventual_listing(entry: &Entry) -> bool {
+    entry.db == 2 && matches!(entry.op, Op::DbSize | Op::Keys { .. } | Op::Scan { .. })
+}
+
 /// Checks all SCAN iterations, and all replies to KEYS and DBSIZE.
 pub fn check(observed: &Observed) -> Result<(), Failure> {
-    let is_listing = |op: &Op| matches!(op, Op::DbSize | Op::Keys { .. } | Op::Scan { .. });
-    let mut eventual = observed.history.iter().filter(|it| it.db == 2 && is_listing(&it.op));
-    if let Some(entry) = eventual.find(|entry| entry.outcome == Outcome::Refused)
-        && !observed.may_be_displaced
-    {
+    let mut eventual = observed.history.iter().filter(|entry| is_eventual_listing(entry));
+    if let Some(entry) = eventual.find(|entry| entry.outcome == Outcome::Refused) {
         let detail = format!("n{} refused {:?}, which needs no majority", entry.node, entry.op);
         return Err(Failure::new(super::Kind::Safety, ORACLE, &detail));
     }

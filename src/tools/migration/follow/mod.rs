@@ -74,8 +74,10 @@ impl Follow {
         let nodes = Nodes { addresses: to, options: options.with_timeout(None), patience };
         let is_real = runtime::simulator().is_none();
         let mut signals = is_real.then(|| Signals::new([SIGINT, SIGTERM])).transpose()?;
+        let while_closed = selection.while_closed();
         let mut session =
-            Session::new(source, LeaderClient::new(&nodes), &selection, &report, mode);
+            Session::new(source, LeaderClient::new(&nodes), &selection, &report, mode)
+                .with_selection_while_closed(&while_closed);
         report.say("source", format_args!("{}", report.source));
         let mut outcome = Ok(());
         runtime::scope(|scope| {

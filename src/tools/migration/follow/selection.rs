@@ -24,10 +24,14 @@ impl Selection {
     /// A message, if the database can't be copied and the user has not left it out.
     pub(super) fn destination(&self, db: u64) -> Result<Option<u8>, String> {
         match self.databases.get(&db) {
+            None if !self.is_explicit && matches!(db, 1 | 2) => Err(format!(
+                "the source uses database {db}, which was closed here when this copy began; once `quorate status` \
+                 no longer reports closed databases, begin again with --replace-all, or list the databases to follow, \
+                 as in --db 0 or --db 0,{db}=3"
+            )),
             None if !self.is_explicit => Err(format!(
-                "the source uses database {db}, which is {} here; list the databases to follow, as in --db 0 or \
-                 --db 0,{db}=3",
-                if matches!(db, 1 | 2) { "closed" } else { "no strong database" }
+                "the source uses database {db}, which is no strong database here; list the databases to follow, \
+                 as in --db 0 or --db 0,{db}=3"
             )),
             found => Ok(found.copied()),
         }
@@ -36,6 +40,13 @@ impl Selection {
     /// Returns the source databases that the user chose, or none if all are followed.
     pub(crate) fn chosen_databases(&self) -> Vec<u64> {
         if self.is_explicit { self.databases.keys().copied().collect() } else { Vec::new() }
+    }
+
+    /// Returns what the same flags select at a target whose databases 1 and 2 are closed.
+    pub(super) fn while_closed(&self) -> Self {
+        let mut databases = self.databases.clone();
+        databases.retain(|_, to| self.is_explicit || !matches!(to, 1 | 2));
+        Self { databases, ..*self }
     }
 
     /// Returns a hash of the databases and of whether libraries are copied.

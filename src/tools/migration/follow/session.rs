@@ -64,6 +64,8 @@ pub(super) struct Session<'a> {
     source: Source,
     target: LeaderClient<'a>,
     selection: &'a Selection,
+    /// The selection of a copy that began while the target's databases 1 and 2 were closed. Such a copy keeps it.
+    selection_while_closed: &'a Selection,
     report: &'a Report,
     mode: Mode,
     mirror: Mirror,
@@ -92,6 +94,7 @@ impl<'a> Session<'a> {
             source,
             target,
             selection,
+            selection_while_closed: selection,
             report,
             mode,
             mirror: Mirror::new(Scope::Keys),
@@ -105,6 +108,10 @@ impl<'a> Session<'a> {
 
     pub(super) fn with_scope(self, scope: Scope) -> Self {
         Self { mirror: Mirror::new(scope), ..self }
+    }
+
+    pub(super) fn with_selection_while_closed(self, selection: &'a Selection) -> Self {
+        Self { selection_while_closed: selection, ..self }
     }
 
     /// Follows the source until the target stops following.
@@ -174,6 +181,10 @@ impl<'a> Session<'a> {
             || (is_open && self.mode.is_standby)
         {
             return Err(Halt::Ended);
+        }
+        let earlier = self.selection_while_closed;
+        if !self.mode.replaces_all && settings(&shards).any(|it| it == earlier.fingerprint()) {
+            self.selection = earlier;
         }
         copy::finish_interrupted_switch(self.target.nodes, self.selection, &mut shards)?;
         let is_first =
@@ -264,11 +275,7 @@ impl<'a> Session<'a> {
             );
             return Err(Halt::refused(text));
         }
-        let positions = shards.iter().flat_map(|shard| shard.positions.values());
-        if positions
-            .filter_map(|at| copy::settings_in(at))
-            .any(|it| it != self.selection.fingerprint())
-        {
+        if settings(shards).any(|it| it != self.selection.fingerprint()) {
             return Err(Halt::refused(format!(
                 "{} was copied with other values of --db or --skip-functions; use the same",
                 self.report.to
@@ -501,4 +508,9 @@ fn lost(failure: Failure) -> Halt {
         Failure::Remote(why) => Halt::Lost(why),
         failure => failure.into(),
     }
+}
+
+/// Returns the fingerprints of the selections with which the shards were copied.
+fn settings(shards: &[ShardStatus]) -> impl Iterator<Item = u32> {
+    shards.iter().flat_map(|shard| shard.positions.values()).filter_map(|at| copy::settings_in(at))
 }
