@@ -171,6 +171,26 @@ fn a_new_copy_needs_the_databases_of_the_old_one() {
     assert!(keyspace.contains("db0:keys=1,"), "{keyspace}");
 }
 
+/// The first run lists the databases that a run without `--db` follows while databases 1 and 2 are closed.
+#[test]
+fn a_copy_that_began_without_databases_1_and_2_goes_on_until_the_source_uses_them() {
+    if !installed("redis-server") {
+        return;
+    }
+    let (nodes, redis) = (Nodes::start(1), Redis::start(""));
+    let pairs = std::iter::once(0).chain(3..16).map(|db| format!("{db}={db}"));
+    let mut first = follow(&url(redis.port), &nodes, &["--db", &Vec::from_iter(pairs).join(",")]);
+    wait_for_copy(nodes.ports[0]);
+    first.kill();
+
+    let mut second = follow(&url(redis.port), &nodes, &[]);
+    send(&redis, "SET later 1");
+    nodes.client(0).wait_for("GET later", "1");
+    send(&redis, "MOVE later 1");
+    wait_for_output(&second, "database 1, which was closed here when this copy began");
+    assert_eq!(second.wait().code(), Some(2));
+}
+
 #[test]
 fn the_growth_of_one_primary_does_not_hide_the_loss_of_another() {
     if !installed("redis-server") {
