@@ -49,6 +49,8 @@ const SLICE_SIZE_MIN: usize = 32 << 10;
 const ERRORS: [&str; 5] = ["ERR The ID", "ERR index", "ERR no such key", "OOM", "WRONGTYPE"];
 /// How often a step may take the time in which the cluster must settle.
 const PATIENCE: u64 = 3;
+/// The most steps for which a running dump may delay the check for leaked pages.
+const DUMP_STEPS_MAX: u64 = 10_000;
 
 /// Two lists of commands, of which a round runs one.
 type Edits = [Vec<String>; 2];
@@ -94,6 +96,16 @@ pub(super) fn check_pages(world: &mut World<'_>) -> Result<(), Failure> {
             (used > needed).then(|| format!("n{id} keeps {used} B of pages, and needs {needed} B"))
         })
     };
+    // A dump keeps the pages of its snapshot, and writes only one slice per turn.
+    let mut before = 0;
+    for _ in 0..DUMP_STEPS_MAX {
+        let slices =
+            world.hosts.iter().flat_map(|host| &host.dumps).map(|it| it.slices).sum::<u64>();
+        if std::mem::replace(&mut before, slices) == slices || leak(world).is_none() {
+            break;
+        }
+        step(world)?;
+    }
     wait_while(world, leak)?;
     spilling_nodes(world).for_each(|(_, node, _)| node.tables().check());
     Ok(())

@@ -31,6 +31,8 @@ pub(super) struct DumpFiles {
     /// The version of the append-only file, unless it was written at a stop.
     append_only: Option<Version>,
     ended: u64,
+    /// The number of slices of all dumps, including empty ones.
+    pub(super) slices: u64,
 }
 
 impl DumpFiles {
@@ -64,7 +66,10 @@ impl DumpFiles {
                 (self.version, self.expected) = (version, is_comparable.then(|| strings_of(node)));
                 self.bytes.clear();
             }
-            Some(DumpPart::Bytes(bytes)) => self.bytes.extend(bytes),
+            Some(DumpPart::Bytes(bytes)) => {
+                self.slices += 1;
+                self.bytes.extend(bytes);
+            }
             Some(DumpPart::End { targets, is_last }) => {
                 self.ended += 1;
                 let has_failed = self.ended.is_multiple_of(FAILS_ONE_IN);

@@ -43,7 +43,7 @@ const REST_US: u64 = 2000;
 #[derive(Debug, Default)]
 pub(super) struct Host {
     /// `None` unless the case has dumps.
-    dumps: Option<DumpFiles>,
+    pub(super) dumps: Option<DumpFiles>,
     /// The running node, if any. Boxed, because each turn moves it.
     pub(super) node: Option<Box<Node>>,
     pub(super) incarnation: u64,
