@@ -22,6 +22,9 @@ impl Protocol {
     pub const FIXED_NUMBERS: Self = Self(23);
     /// The first version in which members report their eviction policies to each other in `Policy` frames.
     pub const POLICY_REPORTS: Self = Self(23);
+    /// The first version with the commands that are marked as `Spec::is_new`, and with streams that have producers or
+    /// released entries. Both are refused until every member of every shard speaks it.
+    pub const NEW_COMMANDS: Self = Self(23);
 
     /// What an operator should do about a node of any version below [`Protocol::OLDEST`].
     pub const WAY_TO_UPGRADE: &str =

@@ -139,6 +139,14 @@ impl Cluster {
         self.own_protocol
     }
 
+    /// Whether no member is known to speak less than `protocol`. A member that has never been heard does not count, so
+    /// that adding one switches nothing off.
+    #[must_use]
+    pub fn all_speak(&self, protocol: Protocol) -> bool {
+        let mut known = self.peers.members.peers().filter_map(|peer| self.protocol_of(peer));
+        self.own_protocol >= protocol && known.all(|its| its >= protocol)
+    }
+
     /// Whether a member last announced a protocol version that this release does not speak.
     #[must_use]
     pub fn is_outdated(&self, member: NodeId) -> bool {

@@ -36,6 +36,7 @@
 //! | `leadership` | the planned changes of the leader |
 //! | `standby` | the work of the feeder, and the problems that follow from the standing |
 //! | `storage` | the RDB file in progress, and when the next one is due |
+//! | `upgrade` | nothing: it decides whether clients may use what the last release lacks |
 //!
 //! [`backup`] merges the data of a cluster's nodes into a backup, and [`lineage`] records what it was restored from.
 
@@ -89,3 +90,4 @@ mod node;
 mod setup;
 mod standby;
 mod storage;
+mod upgrade;

@@ -123,6 +123,8 @@ pub struct LocalStatus<'a> {
     /// Whether this node reaches no majority of its shard.
     pub is_cut_off: bool,
     pub protocol: Protocol,
+    /// Whether all members of this shard speak [`Protocol::NEW_COMMANDS`].
+    pub is_upgraded: bool,
     /// Another member is busy. The nodes of other shards get no Busy frames from it, so its leader tells them.
     pub has_busy_member: bool,
     /// A shard to which keys of the weaker databases can't move, and why.
@@ -159,6 +161,7 @@ impl LocalStatus<'_> {
             rollback: strong.rollback(),
             reach: self.reach(),
             is_outdated: self.protocol < HAS_SUPPORT_BIT,
+            is_upgraded: self.is_upgraded,
         }
     }
 
@@ -250,6 +253,18 @@ impl Shards {
 
     pub fn me(&self) -> ShardId {
         self.shard_state.as_ref().map_or(ShardId::FIRST, |shard_state| shard_state.me)
+    }
+
+    /// Whether no other shard has last reported a member that lacks [`Protocol::NEW_COMMANDS`]. A joining cluster
+    /// counts once it has agreed to be that shard.
+    pub fn are_others_upgraded(&self) -> bool {
+        let Some(assignment) = &self.assignment else { return true };
+        let is_old = |id: ShardId| {
+            self.shard_links.state(id).is_some_and(|State { role, .. }| {
+                !role.is_upgraded && (role.cluster, role.shard) == (assignment.cluster, id)
+            })
+        };
+        !assignment.shards.iter().any(|shard| shard.id != self.me() && is_old(shard.id))
     }
 
     /// Returns the reply to SHARDS. A cluster that was never given a shard is shown as the first one.

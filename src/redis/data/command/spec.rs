@@ -58,6 +58,8 @@ pub struct Spec {
     pub needs_types: bool,
     /// Whether Redis has the command in a module.
     pub is_of_module: bool,
+    /// Whether the last release lacks the command, so that it is refused until all members are upgraded.
+    pub is_new: bool,
     /// Whether this is a Pub/Sub command.
     pub is_about_messages: bool,
     /// Whether the command can block on a key.
@@ -242,6 +244,16 @@ const fn is_audited(name: &str) -> bool {
     )
 }
 
+/// Whether a command of the strong databases needs `Protocol::NEW_COMMANDS`. An older leader would close the link on
+/// which it gets one.
+#[rustfmt::skip]
+const fn is_new(name: &str) -> bool {
+    matches!(
+        name.as_bytes(),
+        b"xcfgset" | b"xidmprecord" | b"xnack"
+    )
+}
+
 /// Concatenates the rows of several tables.
 pub(super) const fn joined<const N: usize>(first: &[Spec], more: &[&[Spec]]) -> [Spec; N] {
     let (mut all, mut at, mut table) = ([first[0]; N], 0, 0);
@@ -290,6 +302,7 @@ impl Spec {
             blocks: contains(flags, "blocking"),
             needs_types: false,
             is_of_module: matches!(group, Group::Bloom | Group::Json | Group::Search),
+            is_new: is_new(name),
             is_about_messages: contains(flags, "pubsub"),
             is_plain: false,
             is_compound: matches!(name.as_bytes(), b"exec"),

@@ -49,6 +49,9 @@ pub(super) fn call_nested<'r>(
     args: Args<'r>,
     reply: &mut ReplyWriter<'_>,
 ) -> Result<(), CommandError<'r>> {
+    if called.is_new {
+        tx.check_upgraded()?;
+    }
     let (size, logged) = (tx.meter.size(), tx.changes.len());
     let (memory, overhead) = (data_size(tx), tx.peek_tables().overhead());
     let cold = tx.peek_tables().keys.cold_memory();

@@ -52,7 +52,7 @@ mod users;
 mod waiters;
 
 pub use access::{
-    Expired, Lookups, Mode, NodeInfo, Options, Outcome, Performed, Records, Stop, Tx,
+    Expired, Lookups, Mode, NEEDS_UPGRADE, NodeInfo, Options, Outcome, Performed, Records, Stop, Tx,
 };
 pub use due::Due;
 pub use excerpt::Excerpt;

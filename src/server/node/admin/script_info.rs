@@ -5,6 +5,7 @@ use super::{
     info::{self, Process},
     keyspace::Numbered,
 };
+use crate::upgrade;
 use base::{proto::Args, time::Now};
 use capacity::memory::used;
 use data::{
@@ -13,6 +14,7 @@ use data::{
 };
 use monitoring::lines::line;
 use peers::Peers;
+use shards::Shards;
 
 /// The name of a section of INFO, and the function that writes its lines.
 type Section<'a> = (&'a str, &'a dyn Fn(&mut String));
@@ -28,11 +30,16 @@ pub(crate) struct ScriptInfo<'a> {
     pub(crate) now: Now,
     pub(crate) process: Process<'a>,
     pub(crate) peers: &'a Peers,
+    pub(crate) shards: Option<&'a Shards>,
     /// The bytes of the weaker databases that count against `max-memory`, if that is set.
     pub(crate) leaderless_memory: u64,
 }
 
 impl NodeInfo for ScriptInfo<'_> {
+    fn all_are_upgraded(&self, tables: &Tables) -> bool {
+        upgrade::all_are_upgraded(self.process.cluster, self.shards, tables)
+    }
+
     fn render(
         &self,
         sections: Args<'_>,

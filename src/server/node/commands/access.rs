@@ -5,7 +5,7 @@ use super::{
     audit,
     call::{Call, Request},
 };
-use crate::Node;
+use crate::{Node, upgrade::all_are_upgraded};
 use base::{
     proto::{Args, Stored, http::Get},
     record::Db,
@@ -21,6 +21,7 @@ use data::{
     acl::{Context, DEFAULT_USER, Denial, Login, LoginError, User},
     command::{CommandError, Spec},
     store::{Databases, strong::StrongDb},
+    tx::NEEDS_UPGRADE,
 };
 use driver::Proof;
 use peers::Service;
@@ -160,6 +161,9 @@ pub(super) fn check_room(
 ) -> Result<(), &'static str> {
     if node.peers.service != Service::Full {
         node.peers.service.admit(called)?;
+    }
+    if called.is_new && !all_are_upgraded(&node.cluster, node.shards.as_deref(), &node.tables) {
+        return Err(NEEDS_UPGRADE);
     }
     if node.capacity.is_watchful(node.settings()) {
         return check_limits(node, now, called, args);

@@ -544,7 +544,8 @@ impl Node {
             (Databases::of(&self.replica.store, &self.tables), setup.settings.memory_max > 0);
         let leaderless_memory =
             if has_limit { counted(databases) - self.tables.memory() } else { 0 };
-        let info = ScriptInfo { now, process, peers, leaderless_memory };
+        let shards = self.shards.as_deref();
+        let info = ScriptInfo { now, process, peers, shards, leaderless_memory };
         let usage = self.capacity.usage_view(now.mono, &setup.settings);
         let turn = &mut Turn {
             now,

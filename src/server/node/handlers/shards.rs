@@ -49,6 +49,7 @@ macro_rules! local_status {
             in_reach: $node.peers.in_reach(),
             is_cut_off: !$node.peers.have_quorum(),
             protocol: $node.cluster.own_protocol(),
+            is_upgraded: crate::upgrade::is_shard_upgraded(&$node.cluster, &$node.tables),
             has_busy_member: $node.monitoring.observer.turn_at() < $node.peers.busy_until,
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
 

@@ -29,6 +29,9 @@ pub(crate) const LONG_SIZE: usize = 64 * 1024;
 /// The bit of [`Reach::missed`] that is set unless [`Role::is_outdated`]. So a 64th member is never reported as
 /// unreachable.
 const IS_SUPPORTED: u64 = 1 << 63;
+/// The bit of [`Reach::missed`] that carries [`Role::is_upgraded`], because protocol 22 allows no further field. So a
+/// 63rd member is never reported as unreachable either.
+const IS_UPGRADED: u64 = 1 << 62;
 /// The first protocol that sets [`IS_SUPPORTED`]. Later ones may be too old as well, which only their bulletins show.
 pub(crate) const HAS_SUPPORT_BIT: Protocol = Protocol(20);
 
@@ -151,6 +154,8 @@ net::messages! {
         pub(super) reach: Reach as Omitted,
         /// Whether the node runs a release that is too old. See [`IS_SUPPORTED`].
         pub(super) is_outdated: bool as Omitted,
+        /// Whether all members of the shard speak [`Protocol::NEW_COMMANDS`]. See [`IS_UPGRADED`].
+        pub(super) is_upgraded: bool as Omitted,
     }
 
     /// Which libraries of functions a shard has (S12).
@@ -207,8 +212,9 @@ net::encodings! {
                 None => state.obstacle,
             };
             let mut reach = state.role.reach;
-            reach.missed &= !IS_SUPPORTED;
+            reach.missed &= !(IS_SUPPORTED | IS_UPGRADED);
             reach.missed |= if state.role.is_outdated { 0 } else { IS_SUPPORTED };
+            reach.missed |= if state.role.is_upgraded { IS_UPGRADED } else { 0 };
             let reach = Some(reach).filter(|reach| *reach != Reach::default());
             Trailing::write(&reach, Plain::write(&obstacle, Plain::write(state, out).flag(true)))
         },
@@ -218,7 +224,8 @@ net::encodings! {
             state.obstacle = Plain::read(fields)?;
             state.role.reach = Option::unwrap_or_default(Trailing::read(fields)?);
             state.role.is_outdated = state.role.reach.missed & IS_SUPPORTED == 0;
-            state.role.reach.missed &= !IS_SUPPORTED;
+            state.role.is_upgraded = state.role.reach.missed & IS_UPGRADED != 0;
+            state.role.reach.missed &= !(IS_SUPPORTED | IS_UPGRADED);
             let own = state.obstacle.take_if(|(shard, _)| *shard == state.role.shard);
             state.role.rollback = own.map(|(_, obstacle)| match obstacle {
                 Obstacle::Misfit => Rollback::Orphans,
@@ -340,6 +347,7 @@ mod tests {
             rollback: None,
             reach: Reach::default(),
             is_outdated: true,
+            is_upgraded: false,
         };
         let state = |role, obstacle| State {
             role,

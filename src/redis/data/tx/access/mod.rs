@@ -35,7 +35,10 @@
 
 use super::headroom::Demand;
 use crate::{
-    command::usage::{Estimate, Measure},
+    command::{
+        CommandError,
+        usage::{Estimate, Measure},
+    },
     messages::Events,
     store::{
         Key,
@@ -65,6 +68,9 @@ pub use request_state::Stop;
 pub(super) use request_state::{Nesting, RequestState};
 
 /// The class and the name of the keyspace notification for a key that was just created. The submodules publish it.
+/// The error for a request that needs `Protocol::NEW_COMMANDS`.
+pub const NEEDS_UPGRADE: &str = "ERR a member runs an earlier release, which does not support this request; upgrade all members first";
+
 const NEW: (Events, &str) = (Events::NEW, "new");
 
 /// Gives commands access to the data, and records their changes for the Raft log.
@@ -197,6 +203,16 @@ impl<'a> Tx<'a> {
             self.stop();
         }
         self.options.info
+    }
+
+    /// Refuses a command or an option that the last release lacks, while a member of any shard runs that release.
+    #[inline(never)]
+    pub(crate) fn check_upgraded(&mut self) -> Result<(), CommandError<'static>> {
+        if self.options.info.is_none_or(|info| info.all_are_upgraded(self.tables)) {
+            return Ok(());
+        }
+        self.outcome.is_unrepeatable = true;
+        Err(CommandError::Fixed(NEEDS_UPGRADE))
     }
 
     /// Returns this node's estimate of how often or how recently a key was used, for OBJECT FREQ and OBJECT IDLETIME.

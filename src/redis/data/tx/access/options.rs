@@ -126,8 +126,11 @@ pub enum Mode {
     Leaderless,
 }
 
-/// The node on which a `Tx` runs, as INFO shows it to a script.
+/// What a command can learn about the node on which it runs.
 pub trait NodeInfo: std::fmt::Debug {
+    /// Whether no member of any shard is known to lack `Protocol::NEW_COMMANDS`.
+    fn all_are_upgraded(&self, tables: &Tables) -> bool;
+
     /// Returns the text of INFO with the arguments `sections`. `speaks_cluster` is whether the client uses the cluster
     /// port.
     ///
