@@ -7,7 +7,7 @@ pub(crate) const REASONS: &[(&str, &str)] = &[
         "strlen getbit type version expire pexpire expireat pexpireat ttl pttl expiretime pexpiretime persist incr
         decr incrby decrby incrbyfloat increx swapdb dbsize object|encoding object|freq object|idletime
         object|refcount memory|usage hlen hexists hstrlen hincrby hincrbyfloat llen scard sismember zcard zscore zrank
-        zrevrank zcount zlexcount geodist xlen xsetid xgroup|create xgroup|createconsumer xgroup|setid pfdebug
+        zrevrank zcount zlexcount geodist xlen xgroup|create xgroup|createconsumer xgroup|setid pfdebug
         pfselftest bf.card bf.info bf.debug bf.add bf.exists pubsub|numpat function|stats function|delete time select
         lolwut unwatch follow|set follow|start follow|status follow|synced",
     ),

@@ -118,7 +118,13 @@ fn delete<'a>(
         tx.meter.spend(steps)?;
         let fate = match &references {
             _ if group.is_some_and(|group| !deletions.acknowledge(group, id)) => Fate::Missing,
-            Some(all) if policy == Policy::Acked && all.include(id, group) => Fate::Referenced,
+            Some(all)
+                if policy == Policy::Acked
+                    && all.include(id, group)
+                    && stream.entry(id).is_some() =>
+            {
+                Fate::Referenced
+            }
             all => {
                 if let Some(all) = all.as_ref().filter(|_| policy == Policy::DelRef) {
                     all.remove(id, &mut deletions.changes);

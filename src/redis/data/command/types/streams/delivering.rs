@@ -2,7 +2,7 @@
 //! replies.
 //!
 //! The first run updates the consumer's seen time. A rerun while the client is blocked changes nothing unless it
-//! delivers entries.
+//! delivers entries, or drops pending ones that the stream no longer has.
 //!
 //! With CLAIM, the ID `>` first delivers the group's idle pending entries, and then new ones up to COUNT. As in
 //! Redis, any other ID turns CLAIM off for its stream and for those that follow.
@@ -12,11 +12,12 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use smallvec::SmallVec;
 
 use super::{
+    allowance::{Allowance, Listed},
     changes::Changes,
     changes::MEMORY_PER_PENDING,
     fields::Reader,
     id::Id,
-    idle::Idle,
+    idle::{DROPPED_MAX, Idle},
     layout::{Consumer, Group, Pending},
     request::{Request, begin_reply, begin_stream},
     stream::{ALL_IDS, Stream},
@@ -91,16 +92,28 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let wall_ms = tx.options.wall_ms;
     let mut delivery = Delivery { group, consumer, count_max, needs_ack, idle_min_ms, wall_ms };
     let (mut found, mut recheck_ms) = (SmallVec::<_, 2>::new(), u64::MAX);
-    for Asked { key, behind, idle } in delivery.check(tx, request)? {
+    let (mut allowance, mut drops_left) =
+        (request.allowance(reply.style())?, count_max.min(DROPPED_MAX));
+    for Asked { key, behind, idle } in delivery.check(tx, request, allowance)? {
+        if allowance.is_some_and(Allowance::is_spent) {
+            break;
+        }
         delivery.idle_min_ms.take_if(|_| behind.is_some());
 
-        let idle = idle.or_else(|| delivery.find_idle(Stream::again(tx, key)));
-        if let Some(idle) = &idle {
+        let (stream, mut own) = (Stream::again(tx, key), delivery.bounded_by(allowance));
+        let (mut idle, mut drops) = (idle.or_else(|| own.find_idle(stream)), false);
+        if let Some(idle) = &mut idle {
             tx.meter.spend(idle.examined * PENDING_STEPS)?;
             recheck_ms = recheck_ms.min(idle.recheck_ms);
+            idle.deleted.truncate(drops_left);
+            drops_left -= idle.deleted.len();
+            drops = !idle.deleted.is_empty();
         }
-        let (mut edit, delivered) = delivery.deliver(Stream::again(tx, key), behind, idle);
-        if delivered.is_some() || tx.options.block_state.is_none() {
+        if let Some(allowance) = &mut allowance {
+            own.fit((key, stream), (behind, idle.as_mut()), allowance);
+        }
+        let (mut edit, delivered) = own.deliver(stream, behind, idle);
+        if delivered.is_some() || drops || tx.options.block_state.is_none() {
             notify_of_consumer(tx, key, (group, consumer));
             tx.edit_quietly(key, &mut edit);
         }
@@ -143,7 +156,14 @@ pub(super) fn notify_of_consumer(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (
 }
 
 impl<'a> Delivery<'a> {
-    fn check(self, tx: &mut Tx<'_>, request: Request<'a>) -> Checked<'a, SmallVec<Asked<'a>, 2>> {
+    /// Checks the streams, the IDs and the size of the reply. The entries of a stream that the request has already
+    /// named are not known yet, so they leave the `allowance` as it is.
+    fn check(
+        self,
+        tx: &mut Tx<'_>,
+        request: Request<'a>,
+        mut allowance: Option<Allowance>,
+    ) -> Checked<'a, SmallVec<Asked<'a>, 2>> {
         // The changes to each stream may contain the group's name once and the consumer's name twice.
         Room::for_changes(tx)
             .check_count(request.keys.len(), self.group.len() + 2 * self.consumer.len())?;
@@ -167,11 +187,12 @@ impl<'a> Delivery<'a> {
             let delivered =
                 if request.keys.len() > 1 { counts.entry(key.bytes).or_default() } else { &mut 0 };
             idle_min_ms.take_if(|_| behind.is_some());
-            meter.allocate_each(
-                self.changed_max((stream, group), behind, idle_min_ms.is_some()),
-                MEMORY_PER_PENDING,
-            )?;
-            let (mut idle, mut rest) = (None, Self { idle_min_ms, ..self });
+            let mut rest = Self { idle_min_ms, ..self }.bounded_by(allowance);
+            if rest.count_max == 0 {
+                continue;
+            }
+            meter.allocate_each(rest.changed_max((stream, group), behind), MEMORY_PER_PENDING)?;
+            let mut idle = None;
             if is_repeated && self.idle_min_ms.is_some() {
                 // What the stream's earlier mentions leave to claim is not known yet, so assume the most.
                 let pending = stream.pending_in(group, None, ALL_IDS);
@@ -179,12 +200,17 @@ impl<'a> Delivery<'a> {
                 let entries = pending.filter_map(|pending| stream.entry(pending.id));
                 let new = stream.all.range(stream.entries_behind(group.last_id, *delivered));
                 stream.shapes().take_room(entries.chain(new), &mut room)?;
-            } else if let Some(found) = rest.find_idle(stream) {
-                meter.spend(found.examined * PENDING_STEPS)?;
-                let entries = found.entries.iter().filter_map(|pending| stream.entry(pending.id));
+            } else {
+                idle = rest.find_idle(stream);
+            }
+            if let Some(allowance) = allowance.as_mut().filter(|_| !is_repeated) {
+                rest.fit((key, stream), (behind, idle.as_mut()), allowance);
+            }
+            if let Some(idle) = &idle {
+                meter.spend(idle.examined * PENDING_STEPS)?;
+                let entries = idle.entries.iter().filter_map(|pending| stream.entry(pending.id));
                 stream.shapes().take_room(entries, &mut room)?;
-                rest.count_max -= found.entries.len();
-                idle = Some(found);
+                rest.count_max -= idle.entries.len();
             }
             rest.take_room((stream, group), (behind, delivered), &mut room)?;
             asked.push(Asked { key, behind, idle });
@@ -192,18 +218,62 @@ impl<'a> Delivery<'a> {
         Ok(asked)
     }
 
+    /// Lowers COUNT to the most entries that the reply can still take.
+    #[inline]
+    fn bounded_by(self, allowance: Option<Allowance>) -> Self {
+        let count_left = allowance.map_or(usize::MAX, Allowance::count_left);
+        Self { count_max: self.count_max.min(count_left), ..self }
+    }
+
+    /// Subtracts the reply for one stream from `allowance`, and lowers COUNT and the entries to claim to what fits.
+    #[inline(never)]
+    fn fit(
+        &mut self,
+        (key, stream): (Key<'_>, Stream<'_>),
+        (behind, idle): (Option<Id>, Option<&mut Idle>),
+        allowance: &mut Allowance,
+    ) {
+        let group = stream.group(self.group).expect("the request was checked");
+        let (shapes, wall_ms) = (stream.shapes(), self.wall_ms);
+        let entry = |id| stream.entry(id).map(|element| shapes.entry(element));
+        if let Some(behind) = behind {
+            let consumer = stream.active_consumer(group, self.consumer, wall_ms);
+            let pending = self.history((stream, group), consumer, behind);
+            let len = pending.len();
+            let entries =
+                pending.map(|old| entry(old.id).map_or(Listed::Deleted(old.id), Listed::Plain));
+            self.count_max = allowance.take(key.bytes, len, entries);
+            return;
+        }
+
+        let claimed = idle.as_ref().map_or(&[][..], |idle| &idle.entries);
+        let claimed = &claimed[..claimed.len().min(self.count_max)];
+        let new = stream.entries_behind(group.last_id, self.count_max - claimed.len());
+        let len = claimed.len() + new.len();
+        if len == 0 {
+            return;
+        }
+        let claimed = claimed.iter().filter_map(|old| {
+            Some(Listed::Claimed(entry(old.id)?, old.idle_ms(wall_ms), old.deliveries))
+        });
+        let new = stream.all.range(new).map(|element| match shapes.entry(element) {
+            entry if idle.is_some() => Listed::Claimed(entry, 0, 0),
+            entry => Listed::Plain(entry),
+        });
+        self.count_max = allowance.take(key.bytes, len, claimed.chain(new));
+        if let Some(idle) = idle {
+            idle.entries.truncate(self.count_max);
+        }
+    }
+
     /// Returns the most pending entries that the request can add or change in one stream.
     #[inline]
-    fn changed_max(
-        self,
-        (stream, group): (Stream<'_>, Group),
-        behind: Option<Id>,
-        claims: bool,
-    ) -> usize {
+    fn changed_max(self, (stream, group): (Stream<'_>, Group), behind: Option<Id>) -> usize {
         if self.count_max <= UNCOUNTED_MAX {
             return self.count_max;
         }
-        let old = if claims || behind.is_some() { stream.pending_count(group, None) } else { 0 };
+        let takes_pending = self.idle_min_ms.is_some() || behind.is_some();
+        let old = if takes_pending { stream.pending_count(group, None) } else { 0 };
         let adds = self.needs_ack && behind.is_none();
         let new = if adds { stream.entries_behind(group.last_id, usize::MAX).len() } else { 0 };
         self.count_max.min(old + new)
@@ -298,7 +368,11 @@ impl<'a> Delivery<'a> {
                 old.id
             });
             Some(Delivered::Again(ids.collect()))
-        } else if let Some(Idle { entries, .. }) = idle {
+        } else if self.count_max == 0 {
+            // The name of the stream has used up MAXSIZE.
+            Some(Delivered::New(0..0))
+        } else if let Some(Idle { entries, deleted, .. }) = idle {
+            deleted.into_iter().for_each(|old| _ = changes.remove_pending(group, old));
             for old in entries.iter().copied() {
                 let (owner, deliveries) = (consumer.number, old.deliveries.saturating_add(1));
                 changes.put_pending(

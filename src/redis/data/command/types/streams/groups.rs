@@ -33,7 +33,7 @@ pub(super) fn create<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     if stream.group(name).is_some() {
         return Err(Fixed("BUSYGROUP Consumer Group name already exists"));
     }
-    let entries_read = capped(entries_read, stream);
+    let entries_read = stream.summary().capped(entries_read);
     changes.put_metadata(Metadata { next_group: metadata.next_group + 1, ..metadata });
     changes.put_group(name, Group { number: metadata.next_group, last_id, entries_read });
     let mut edit = changes.edit(stream);
@@ -55,7 +55,10 @@ pub(super) fn set_id<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
         return Err(wrong_form(args));
     }
     let last_id = if id == b"$" { stream.metadata().last_id } else { Id::parse_or_limit(id)? };
-    changes.put_group(name, Group { last_id, entries_read: capped(entries_read, stream), ..group });
+    changes.put_group(
+        name,
+        Group { last_id, entries_read: stream.summary().capped(entries_read), ..group },
+    );
     let mut edit = changes.edit(stream);
     tx.edit_quietly(key, &mut edit);
     tx.on_change(key);
@@ -129,11 +132,6 @@ fn options(args: Args<'_>, creates: bool) -> Checked<'_, (Option<u64>, bool)> {
         }
     }
     Ok((entries_read, makes_stream))
-}
-
-/// Limits `entries_read` to the number of entries that were ever added to the stream.
-fn capped(entries_read: Option<u64>, stream: Stream<'_>) -> Option<u64> {
-    entries_read.map(|read| read.min(stream.summary().added))
 }
 
 fn wrong_form(args: Args<'_>) -> CommandError<'_> {

@@ -18,6 +18,7 @@
 //! come last, and XADD is a single push: the stream's last ID and its count of added entries are derived from the first
 //! element and the entries.
 
+mod allowance;
 mod changes;
 pub(super) mod descriptor;
 mod entries;
@@ -72,7 +73,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
         reading::xrange::<true>;
     "xread" -4 [1 -1 1 Read "STREAMS"] "readonly blocking movablekeys" "stream"
         "XREAD [options] STREAMS key ... id ..."
-        "Return the entries after the given IDs; $ means only new ones, + the last one; options: COUNT n, BLOCK ms"
+        "Return entries after IDs ($: only new ones, +: the last); options: COUNT n, MAXCOUNT n, MAXSIZE n, BLOCK ms"
         reading::xread, request::find_keys;
     "xdel" -3 [1 0 1 Remove] "write fast" "stream"
         "XDEL key id [id ...]" "Delete entries and return how many existed"

@@ -5,6 +5,9 @@
 
 use super::{id::Id, layout::Group};
 
+/// The counts of added and read entries stop here, because replies and RDB files hold them as signed numbers.
+pub(super) const COUNT_MAX: u64 = i64::MAX as u64;
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Summary {
     pub(super) len: u64,
@@ -27,8 +30,14 @@ impl Summary {
 
     /// Returns the state of `group` after it has delivered its next entry, `id`.
     pub(super) fn advance(self, group: Group, id: Id) -> Group {
-        let counted = self.usable_count(group).map(|read| read.saturating_add(1));
+        let counted = self.usable_count(group).map(|read| read.saturating_add(1).min(COUNT_MAX));
         Group { last_id: id, entries_read: counted.or_else(|| self.added_up_to(id)), ..group }
+    }
+
+    /// Limits an `entries-read` to the number of entries that were ever added. Redis 8.10 and later refuse to load a
+    /// stream with a greater one.
+    pub(super) fn capped(self, entries_read: Option<u64>) -> Option<u64> {
+        entries_read.map(|read| read.min(self.added))
     }
 
     /// The group's `entries-read`, unless entries that it has not delivered may have been trimmed or deleted.

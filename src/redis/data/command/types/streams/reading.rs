@@ -1,8 +1,11 @@
 //! The commands that only read entries: XLEN, XRANGE, XREVRANGE and XREAD.
 
+use std::ops::Range;
+
 use smallvec::SmallVec;
 
 use super::{
+    allowance::{Allowance, Listed},
     entries::Shapes,
     fields::{Reader, Writer},
     id::Id,
@@ -73,6 +76,7 @@ fn show<'a>(current: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
 /// XREAD. While the client is blocked, the state saved for the rerun (the memo) holds the ID that each `$` resolved to.
 pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (request, mut room) = (Request::parse(tx, args, false)?, Room::for_reply(tx));
+    let mut allowance = request.allowance(reply.style())?;
     let (mut resolved, mut memo) = (tx.options.block_state.map(Reader), Writer::new());
     let (mut found, whole_size_max) = (SmallVec::<_, 2>::new(), tx.whole_size_max());
     let (mut needs, mut wrong_type) = (SmallVec::<_, 2>::new(), Ok(()));
@@ -97,13 +101,19 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
             b">" => return Err(Fixed(NEEDS_GROUP)),
             id => Id::parse(id)?,
         };
-        let some = stream.entries_behind(last, request.count_max);
+        let mut some = stream.entries_behind(last, request.count_max);
         needs.extend(request.wait.map(|_| (key.bytes, Need::EntryAfter(last.ms, last.seq))));
+        if some.is_empty() || allowance.is_some_and(Allowance::is_spent) {
+            continue;
+        }
+        if let Some(allowance) = &mut allowance {
+            some = allowed((key.bytes, stream), some, allowance);
+        }
         if share_of(stream.all, some.len()) > whole_size_max {
             // Of a large reply that is written in slices, only the last entry is written immediately.
             stream.shapes().take_room(stream.all.range(some.end - 1..some.end), &mut room)?;
             found.push((key, some, false));
-        } else if !some.is_empty() {
+        } else {
             stream.shapes().take_room(stream.all.range(some.clone()), &mut room)?;
             found.push((key, some, true));
         }
@@ -128,6 +138,18 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         }
     }
     Ok(())
+}
+
+/// Returns the part of the entries with these ranks that MAXCOUNT and MAXSIZE leave room for.
+fn allowed(
+    (key, stream): (&[u8], Stream<'_>),
+    ranks: Range<usize>,
+    allowance: &mut Allowance,
+) -> Range<usize> {
+    let shapes = stream.shapes();
+    let entries =
+        stream.all.range(ranks.clone()).map(|element| Listed::Plain(shapes.entry(element)));
+    ranks.start..ranks.start + allowance.take(key, ranks.len(), entries)
 }
 
 /// Whether an XREAD that is blocked on entries after this ID would get a reply now.

@@ -3,12 +3,15 @@
 //! The parser and the search for keys, on which ACL checks rely, step through the options with the same function. So a
 //! group named `streams` misleads neither.
 
-use super::words::{name, not_negative};
+use super::{
+    allowance::Allowance,
+    words::{name, not_negative},
+};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
         spec::{Access, Spec},
-        types::words::{Checked, Reply, is, word},
+        types::words::{Checked, Reply, is, number, word},
     },
     tx::Tx,
 };
@@ -20,6 +23,9 @@ const NO_NOACK_HERE: &str =
     "ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.";
 const NO_CLAIM_HERE: &str =
     "ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.";
+const BAD_MAXCOUNT: &str = "ERR MAXCOUNT must be a positive integer";
+const BAD_MAXSIZE: &str = "ERR MAXSIZE must be a positive integer";
+const BELOW_COUNT: &str = "ERR MAXCOUNT must be greater than or equal to COUNT";
 const UNBALANCED: &str = "ERR Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' must be \
     specified.";
 const UNBALANCED_GROUP: &str = "ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be \
@@ -31,6 +37,10 @@ pub(super) struct Request<'a> {
     pub(super) ids: Args<'a>,
     /// COUNT: the maximum number of entries from each stream.
     pub(super) count_max: usize,
+    /// MAXCOUNT: the maximum number of entries from all streams together.
+    total_max: Option<usize>,
+    /// MAXSIZE: the number of bytes at which the reply takes no more entries.
+    size_max: Option<usize>,
     /// BLOCK: the timeout in milliseconds if the request may block. `Some(None)` means no limit.
     pub(super) wait: Option<Option<u64>>,
     /// GROUP: the names of the group and of the consumer.
@@ -46,17 +56,21 @@ enum Keyword {
     Claim,
     Count,
     Group,
+    MaxCount,
+    MaxSize,
     NoAck,
     Streams,
 }
 
 impl<'a> Request<'a> {
-    pub(super) fn parse(tx: &Tx<'_>, args: Args<'a>, has_group: bool) -> Checked<'a, Self> {
+    pub(super) fn parse(tx: &mut Tx<'_>, args: Args<'a>, has_group: bool) -> Checked<'a, Self> {
         let (keys, count_max) = (args.first(0), usize::MAX);
         let mut request = Self {
             keys,
             ids: keys,
             count_max,
+            total_max: None,
+            size_max: None,
             wait: None,
             reader: None,
             needs_ack: true,
@@ -73,6 +87,8 @@ impl<'a> Request<'a> {
                 }
                 Keyword::Group if !has_group => return Err(Fixed(NO_GROUP_HERE)),
                 Keyword::Group => request.reader = Some((name(args, at)?, name(args, at + 1)?)),
+                Keyword::MaxCount => request.total_max = Some(limit(tx, args, at, BAD_MAXCOUNT)?),
+                Keyword::MaxSize => request.size_max = Some(limit(tx, args, at, BAD_MAXSIZE)?),
                 Keyword::NoAck if !has_group => return Err(Fixed(NO_NOACK_HERE)),
                 Keyword::NoAck => request.needs_ack = false,
                 Keyword::Streams if (args.len() - at) % 2 == 1 => {
@@ -85,6 +101,16 @@ impl<'a> Request<'a> {
             }
         }
         Err(CommandError::Syntax)
+    }
+
+    /// Returns what MAXCOUNT and MAXSIZE allow the reply, or `None` if the request has neither.
+    #[inline]
+    pub(super) fn allowance(&self, style: Style) -> Checked<'a, Option<Allowance>> {
+        let has_count = self.count_max != usize::MAX;
+        if self.total_max.is_some_and(|total_max| has_count && total_max < self.count_max) {
+            return Err(Fixed(BELOW_COUNT));
+        }
+        Ok(Allowance::new(self.total_max, self.size_max, style))
     }
 }
 
@@ -119,13 +145,15 @@ pub(super) fn begin_stream(key: &[u8], reply: Reply<'_, '_>) {
 /// Iterates over the options, each with the index of its first value. Stops at an argument that is not an option, or at
 /// an option that lacks values.
 fn options(args: Args<'_>) -> impl Iterator<Item = (Keyword, usize)> {
-    const ALL: [(&str, Keyword, usize); 6] = [
+    const ALL: [(&str, Keyword, usize); 8] = [
         ("block", Keyword::Block, 1),
         ("count", Keyword::Count, 1),
         ("group", Keyword::Group, 2),
         ("noack", Keyword::NoAck, 0),
         ("streams", Keyword::Streams, 1),
         ("claim", Keyword::Claim, 1),
+        ("maxcount", Keyword::MaxCount, 1),
+        ("maxsize", Keyword::MaxSize, 1),
     ];
     let mut at = 1;
     std::iter::from_fn(move || {
@@ -134,6 +162,18 @@ fn options(args: Args<'_>) -> impl Iterator<Item = (Keyword, usize)> {
         at = first + values;
         (at <= args.len()).then_some((keyword, first))
     })
+}
+
+/// Parses the value of MAXCOUNT or MAXSIZE. `error` is returned if it is not positive.
+fn limit<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'_>,
+    at: usize,
+    error: &'static str,
+) -> Checked<'a, usize> {
+    // A follower of the last release finds no keys behind these options, and so checks no permissions for them.
+    tx.check_upgraded()?;
+    usize::try_from(number(args, at)?).ok().filter(|limit| *limit > 0).ok_or(Fixed(error))
 }
 
 fn idle_time<'a>(text: &[u8]) -> Checked<'a, u64> {

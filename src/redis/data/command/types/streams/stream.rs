@@ -8,7 +8,7 @@ use super::{
     fields::{ID_START, Reader, Writer},
     id::Id,
     layout::{Consumer, GROUP, Group, GroupPart, Metadata, Pending},
-    progress::Summary,
+    progress::{COUNT_MAX, Summary},
 };
 use crate::{
     command::types::words::Checked,
@@ -110,7 +110,8 @@ impl<'a> Stream<'a> {
             (self.metadata(), self.entries());
         let first_id = Reader(self.all.get(entries.start).unwrap_or_default()).id();
         let len = entries.len() as u64;
-        Summary { len, added: removed.saturating_add(len), first_id, last_id, max_deleted_id }
+        let added = removed.saturating_add(len).min(COUNT_MAX);
+        Summary { len, added, first_id, last_id, max_deleted_id }
     }
 
     #[inline]

@@ -3,7 +3,7 @@
 use super::{
     changes::Changes,
     id::Id,
-    layout::{Metadata, STREAM},
+    layout::{Group, Metadata, STREAM},
     nodes::{NODE_LEN_MAX, in_whole_nodes},
     references::{Policy, References},
     stream::Stream,
@@ -161,7 +161,7 @@ pub(super) fn xsetid<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
             _ => return Err(CommandError::Syntax),
         }
     }
-    let (key, edit) = (key(tx, args, 1)?, &mut Edit::new());
+    let (key, mut changes) = (key(tx, args, 1)?, Changes::default());
     let stream =
         Some(Stream::to_change(tx, key)?).filter(|stream| stream.exists()).ok_or(NO_KEY)?;
     let (metadata, len) = (stream.metadata(), stream.entries().len() as u64);
@@ -173,8 +173,16 @@ pub(super) fn xsetid<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     let removed = added.map_or(Some(metadata.removed), |added| added.checked_sub(len));
     let removed = removed.ok_or(Fixed(BELOW_LEN))?;
     let max_deleted_id = if deleted == Id::MIN { metadata.max_deleted_id } else { deleted };
-    edit.replace(0, &[&Metadata { last_id, max_deleted_id, removed, ..metadata }.element()]);
-    tx.edit_quietly(key, edit);
+    changes.put_metadata(Metadata { last_id, max_deleted_id, removed, ..metadata });
+
+    // A lower count of added entries also limits the count that each group has read.
+    let groups = if removed < metadata.removed { stream.groups().len() } else { 0 };
+    for (name, group) in stream.groups().take(groups).filter(|it| it.1.entries_read > added) {
+        changes.put_group(&name, Group { entries_read: added, ..group });
+    }
+    let mut edit = changes.edit(stream);
+    tx.outcome.charge(groups, 0);
+    tx.edit_quietly(key, &mut edit);
     reply.ok();
     Ok(())
 }

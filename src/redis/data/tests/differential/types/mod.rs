@@ -12,11 +12,13 @@ mod field_expiry;
 mod geo;
 mod hashes;
 mod hyperloglog;
+mod later_fixes;
 mod limits;
 mod lists;
 mod sets;
 mod sort;
 mod sorted_sets;
+mod stream_replies;
 mod streams;
 
 use base::{proto::Style, rng::Rng};
@@ -127,7 +129,10 @@ impl Trial<'_> {
         assert!(!is_error || ran.changes.is_empty(), "{} fails and writes", shown(command));
         let Some(redis) = &mut self.redis else { return };
         let requests = [words("MULTI"), command.clone(), words("EXEC")];
-        let theirs = redis.ask(if is_known { &requests } else { &requests[1..2] });
+        let mut theirs = redis.ask(if is_known { &requests } else { &requests[1..2] });
+        if let Some(reply) = theirs.items.first_mut() {
+            later_fixes::correct(command, reply, redis);
+        }
         let [ours, theirs] = [ours, theirs].map(|mut reply| {
             let mut reply = reply.items.pop().unwrap_or(reply);
             (self.forms.level)(command, &mut reply);

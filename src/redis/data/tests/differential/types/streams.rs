@@ -46,11 +46,12 @@ const ALL: &str = concat!(
     XGROUP SETID <k> <group> <from> ENTRIESREAD <n>;XGROUP CREATE <k> <group> <id> ENTRIESREAD <n>"
 );
 /// Templates for XREADGROUP CLAIM. Redis orders entries with the same delivery time by when it stored that time, so
-/// only entries that XCLAIM has given distinct times are idle long enough.
+/// only entries that XCLAIM has given distinct times are idle long enough. No entry is deleted, because Redis 8.8
+/// leaves those pending.
 const CLAIMING: &str = "XADD <k> <new> <fields>;XADD <k> <new> <fields>;XGROUP CREATE <k> <group> 0 MKSTREAM;\
     XCLAIM <k> <group> <consumer> 0 <known> FORCE TIME <early>;\
     XCLAIM <k> <group> <consumer> 0 <known> FORCE TIME <early>;\
-    XCLAIM <k> <group> <consumer> 0 <known> FORCE TIME <early>;XDEL <k> <known>;XGROUP SETID <k> <group> <known>;\
+    XCLAIM <k> <group> <consumer> 0 <known> FORCE TIME <early>;XGROUP SETID <k> <group> <known>;\
     XREADGROUP GROUP <group> <consumer> CLAIM 1000000000 [read] STREAMS <k> <next>;\
     XREADGROUP GROUP <group> <consumer> COUNT 1 CLAIM 1000000000 STREAMS <k> <k> <next> <next>";
 const WHOLE: &str = "XINFO STREAM <k> FULL COUNT 0";
@@ -103,7 +104,9 @@ fn word(name: &str, rng: &mut Rng) -> String {
             of("DESTROY <k> <group>|DELCONSUMER <k> <group> <consumer>|SETID <k> g -|other", rng)
         }
         "read" => of("COUNT <n>|count 2|count 2|BLOCK <n>|NOACK|GROUP g ann|other", rng),
-        "setid" => of("ENTRIESADDED <n>|ENTRIESADDED 5000|MAXDELETEDID <id>|other 1", rng),
+        // The count only rises, because Redis 8.8 does not lower `entries-read` with it.
+        "rising" => (1000 * CLOCK.replace(CLOCK.get() + 1)).to_string(),
+        "setid" => of("ENTRIESADDED -1|ENTRIESADDED <rising>|MAXDELETEDID <id>|other 1", rng),
         // With MAXLEN and ACKED, what Redis removes depends on where its nodes end.
         "sparing" => {
             of("MINID <known> <policy>|<policy> MINID <known>|DELREF MAXLEN <n>|ACKED", rng)
@@ -166,7 +169,7 @@ fn level(command: &Words, reply: &mut Reply) {
 }
 
 /// Returns the values in a reply, separated by spaces.
-fn flat(mut reply: &[u8]) -> String {
+pub(super) fn flat(mut reply: &[u8]) -> String {
     fn add(reply: &Reply, out: &mut Vec<String>) {
         let text = String::from_utf8_lossy(&reply.bytes);
         match text.lines().last().unwrap_or_default() {
@@ -181,14 +184,18 @@ fn flat(mut reply: &[u8]) -> String {
 }
 
 /// Runs commands that are separated by `;`, and returns the last reply.
-fn run(host: &mut Host, lines: &str) -> String {
+pub(super) fn run(host: &mut Host, lines: &str) -> String {
     let replies = lines.split(';').map(|line| flat(&host.lead(&Ask::One(words(line))).reply));
     replies.fold(String::new(), |_, last| last)
 }
 
 /// Runs a blocking command as the engine does. Returns its reply, or its saved state (`Wait::state`) if it blocks, and
 /// whether it wrote anything.
-fn wait(host: &mut Host, line: &str, state: Option<&[u8]>) -> (Result<String, Vec<u8>>, bool) {
+pub(super) fn wait(
+    host: &mut Host,
+    line: &str,
+    state: Option<&[u8]>,
+) -> (Result<String, Vec<u8>>, bool) {
     let (mut stored, mut changes, mut out) = (Stored::default(), Vec::new(), Default::default());
     store(&words(line), &mut stored);
     let Ok(Spec { run: Run::Function(function), .. }) = Spec::of(stored.get(0)) else {
@@ -260,8 +267,74 @@ fn idle_entries_come_oldest_first_and_before_new_ones() {
     assert_eq!(run(host, read), "a 4-0 f v 60 2 2-0 f v 50 1");
     assert_eq!(run(host, read), "a 3-0 f v 50 1 5-0 f v 0 0");
     host.wall_ms = 1099;
-    assert_eq!(run(host, "XPENDING a g - + 2"), "1-0 ann 99 1 2-0 bob 49 2");
+    assert_eq!(run(host, "XPENDING a g - + 2"), "2-0 bob 49 2 3-0 bob 49 2");
     assert_eq!(wait(host, read, None).0, Ok("nil".into()));
+}
+
+#[test]
+fn claiming_drops_the_pending_entries_that_the_stream_no_longer_has() {
+    let host = &mut Host::new(4, 1);
+    let claim = |host: &mut Host, options: &str| {
+        let reply = run(host, &format!("XREADGROUP GROUP g bob {options} STREAMS a >"));
+        (reply, run(host, "XPENDING a g"))
+    };
+    host.wall_ms = 1000;
+    (1..=110).for_each(|ms| drop(run(host, &format!("XADD a {ms} f v"))));
+    run(
+        host,
+        "XGROUP CREATE a g 0;XREADGROUP GROUP g ann STREAMS a >;XTRIM a MINID 105;XDEL a 106 109",
+    );
+    // Those before the oldest remaining entry go even if they are not idle, up to COUNT and up to 100.
+    assert_eq!(claim(host, "CLAIM 50 COUNT 2"), ("nil".into(), "108 3-0 110-0 ann 108".into()));
+    assert_eq!(claim(host, "CLAIM 50"), ("nil".into(), "8 103-0 110-0 ann 8".into()));
+    let blocking = "XREADGROUP GROUP g bob CLAIM 50 BLOCK 0 STREAMS a >";
+    assert_eq!(wait(host, blocking, Some(&[])), (Err(Vec::new()), true));
+    assert_eq!(wait(host, blocking, Some(&[])), (Err(Vec::new()), false));
+    assert_eq!(run(host, "XPENDING a g"), "6 105-0 110-0 ann 6");
+    // The others go when the search for idle entries passes them.
+    host.wall_ms = 1050;
+    let (reply, pending) = claim(host, "CLAIM 50 COUNT 2");
+    assert_eq!(reply, "a 105-0 f v 50 1 107-0 f v 50 1");
+    assert_eq!(pending, "5 105-0 110-0 ann 3 bob 2");
+    assert_eq!(claim(host, "CLAIM 50").1, "4 105-0 110-0 bob 4");
+    run(host, "XTRIM a MAXLEN 0");
+    assert_eq!(claim(host, "CLAIM 50").1, "0 nil nil nil");
+}
+
+#[test]
+fn acked_calls_only_an_entry_that_exists_needed() {
+    let host = &mut Host::new(4, 1);
+    run(host, "XADD a 7 f v;XADD a 8 f v;XGROUP CREATE a g 0;XGROUP CREATE a h 0");
+    assert_eq!(run(host, "XDELEX a ACKED IDS 2 9 7"), "-1 2");
+    run(host, "XREADGROUP GROUP g ann STREAMS a >;XREADGROUP GROUP h bob STREAMS a >;XDEL a 7");
+    assert_eq!(run(host, "XACKDEL a g ACKED IDS 3 7 8 7"), "1 2 -1");
+    assert_eq!(run(host, "XPENDING a h"), "2 7-0 8-0 bob 2");
+}
+
+#[test]
+fn no_group_has_read_more_entries_than_were_added() {
+    let host = &mut Host::new(4, 1);
+    (1..=5).for_each(|ms| drop(run(host, &format!("XADD a {ms} f v"))));
+    run(host, "XGROUP CREATE a g 0;XREADGROUP GROUP g ann STREAMS a >;XTRIM a MAXLEN 2");
+    assert!(
+        run(host, "XSETID a 5 ENTRIESADDED 1").contains("smaller than the target stream length")
+    );
+    let info = run(host, "XSETID a 5 ENTRIESADDED 3;XADD a 6 f v;XINFO GROUPS a");
+    assert!(info.ends_with("entries-read 3 lag 1"), "{info}");
+}
+
+#[test]
+fn the_count_of_added_entries_does_not_overflow() {
+    let (host, most) = (&mut Host::new(4, 1), i64::MAX);
+    run(
+        host,
+        &format!(
+            "XADD a 1 f v;XSETID a 1 ENTRIESADDED {most};XGROUP CREATE a g $ ENTRIESREAD {most}"
+        ),
+    );
+    let info = run(host, "XADD a 2 f v;XREADGROUP GROUP g ann STREAMS a >;XINFO STREAM a FULL");
+    assert!(info.contains(&format!("entries-added {most} ")), "{info}");
+    assert!(info.contains(&format!("entries-read {most} lag 0 ")), "{info}");
 }
 
 #[test]
@@ -390,6 +463,7 @@ fn streams_name_the_keys_that_they_read() {
         ("XREADGROUP GROUP streams streams NOACK STREAMS a >", "a"),
         ("XREADGROUP COUNT 1 GROUP g c GROUP streams b STREAMS a >", "a"),
         ("XREADGROUP GROUP g c CLAIM 5 STREAMS a >", "a"),
+        ("XREAD MAXCOUNT 5 MAXSIZE 5 STREAMS a 0", "a"),
         ("XREAD STREAMS a b 0", ""),
     ] {
         let mut stored = Stored::default();
