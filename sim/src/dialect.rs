@@ -4,6 +4,7 @@ use crate::{
     case::{Condition, Dialect, Op, Part, Step, Target},
     history::Outcome,
 };
+pub(crate) use replies::is_refusal;
 use replies::{IN_DOUBT, NO_REPLICAS, NOT_FOUND, NOT_SET, Reply, error, resp, text_list};
 use wire::line;
 pub(crate) use wire::words;

@@ -42,7 +42,7 @@ async function add(first, count, bytes) {
           await queue.addBulk(jobs);
           break;
         } catch (error) {
-          if (attempt === ATTEMPTS_MAX || !/INDOUBT|NOREPLICAS/.test(String(error))) throw error;
+          if (attempt === ATTEMPTS_MAX || !/INDOUBT|LOADING|NOREPLICAS/.test(String(error))) throw error;
           await sleep(PAUSE_MS);
         }
       }

@@ -124,10 +124,10 @@ mod slow {
         wait_until("a refusal", || {
             let set: RedisResult<()> = client.set("name", "john");
             codes.extend(set.as_ref().err().and_then(code));
-            codes.contains("NOREPLICAS")
+            codes.contains("LOADING")
         });
         // Requests that were in progress may be in doubt; nothing else may be returned.
         codes.remove("INDOUBT");
-        assert_eq!(codes, BTreeSet::from(["NOREPLICAS".to_owned()]));
+        assert_eq!(codes, BTreeSet::from(["LOADING".to_owned()]));
     }
 }

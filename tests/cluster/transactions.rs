@@ -315,7 +315,9 @@ fn count_up(port: u16, counted: &Counted) {
             Some([.., done]) if done == "*1\\r\\n+OK\\r\\n" => &counted.acknowledged,
             Some([.., done]) if done == "*-1\\r\\n" => &counted.conflicts,
             Some([.., done])
-                if done.starts_with("-NOREPLICAS") || done.starts_with("-EXECABORT") =>
+                if ["-EXECABORT", "-LOADING", "-NOREPLICAS"]
+                    .iter()
+                    .any(|it| done.starts_with(it)) =>
             {
                 continue;
             }

@@ -12,6 +12,8 @@ const ADDRESS: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
 
 /// How long a former leader keeps its clients.
 const DELAY_MS: u64 = 3000;
+/// How much longer it keeps them if they take jobs.
+const WIND_DOWN_MAX_MS: u64 = 500;
 
 fn start() -> Three {
     start_with(true)
@@ -173,7 +175,7 @@ fn a_blocked_request_is_withdrawn_and_takes_no_job() {
             client
         });
         transfer(&mut three);
-        three.cluster.advance(Millis(DELAY_MS));
+        three.cluster.advance(Millis(DELAY_MS + WIND_DOWN_MAX_MS));
         assert_eq!([alone, followed].map(|it| three.heard(it, 0)), ["", "*-1 next"]);
         assert!(three.cluster.is_closed(alone) && three.cluster.is_closed(followed));
         assert_eq!(three.ask(1, "LPUSH jobs a"), ":1");

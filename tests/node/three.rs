@@ -34,6 +34,14 @@ impl Three {
         client
     }
 
+    /// Connects to a node as a client library, and sends a pipeline with one request for each line.
+    pub(crate) fn library(&mut self, node: usize, requests: &str) -> usize {
+        let client = self.cluster.connect(self.nodes[node]);
+        self.cluster.send(client, &arrays(requests));
+        self.cluster.settle();
+        client
+    }
+
     pub(crate) fn ask(&mut self, node: usize, requests: &str) -> String {
         let client = self.cluster.connect(self.nodes[node]);
         self.say(client, requests)
@@ -70,6 +78,16 @@ impl Three {
         self.cluster.advance(Millis(ms));
         words(self.cluster.take_received(client))
     }
+}
+
+/// Encodes each line as a RESP array of its words.
+pub(crate) fn arrays(requests: &str) -> Vec<u8> {
+    let mut text = String::new();
+    for request in requests.lines() {
+        text += &format!("*{}\r\n", request.split(' ').count());
+        text.extend(request.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())));
+    }
+    text.into_bytes()
 }
 
 /// Replies without sizes and line ends.

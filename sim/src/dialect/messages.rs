@@ -2,7 +2,7 @@
 //! RESP2 and RESP3.
 
 use super::{
-    replies::{IN_DOUBT, NO_REPLICAS},
+    replies::{IN_DOUBT, is_refusal},
     values::{Reply, element, number, one},
     words,
 };
@@ -172,7 +172,7 @@ fn of_last(op: PubSubOp, reply: &Reply) -> Option<Answer> {
     let request = |reply: &Reply| Some(number(reply)? as usize);
     Some(match (op, reply) {
         (_, Reply::Error(error)) if error.starts_with(IN_DOUBT) => Answer::InDoubt,
-        (_, Reply::Error(error)) if error.starts_with(NO_REPLICAS) => Answer::Refused,
+        (_, Reply::Error(error)) if is_refusal(error) => Answer::Refused,
         (PubSubOp::Delete(_), Reply::Number(0 | 1)) => Answer::Done,
         (PubSubOp::Flush | PubSubOp::Set(..), Reply::Text(text)) if text == "OK" => Answer::Done,
         (

@@ -1,7 +1,7 @@
 //! Decodes the replies to SCAN and KEYS.
 
 use super::{
-    replies::{LIST_END, NO_REPLICAS, Reply, resp, text_list},
+    replies::{LIST_END, Reply, is_refusal, resp, text_list},
     wire::line,
 };
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 /// Decodes the reply at the front of `bytes`. SCAN and KEYS may fail only for lack of a majority.
 pub(super) fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome, usize)> {
     let (first, size) = line(bytes, b"\n")?;
-    if first.trim_start_matches('-').starts_with(NO_REPLICAS) {
+    if is_refusal(first.trim_start_matches('-')) {
         return Some((Outcome::Refused, size));
     }
     let goes_on = matches!(op, Op::Scan { .. });

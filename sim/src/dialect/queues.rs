@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{
-    replies::{IN_DOUBT, NO_REPLICAS},
+    replies::{IN_DOUBT, is_refusal},
     values::{Reply, element, number, several},
     words,
 };
@@ -93,7 +93,7 @@ fn answer(op: &QueueOp, replies: &[Reply]) -> Option<Answer> {
     let has_no_group = |error: &str| NO_GROUP.iter().any(|start| error.starts_with(start));
     Some(match (op, replies) {
         (_, [.., Reply::Error(error)]) if error.starts_with(IN_DOUBT) => Answer::InDoubt,
-        (_, [.., Reply::Error(error)]) if error.starts_with(NO_REPLICAS) => Answer::Refused,
+        (_, [.., Reply::Error(error)]) if is_refusal(error) => Answer::Refused,
         (QueueOp::Pop { .. }, [_, Reply::Error(error)]) if has_no_group(error) => Answer::Refused,
         (QueueOp::Move { .. } | QueueOp::Pop { .. } | QueueOp::Take { .. }, [.., Reply::Null]) => {
             Answer::Nil
@@ -114,7 +114,7 @@ fn answer(op: &QueueOp, replies: &[Reply]) -> Option<Answer> {
         (QueueOp::Rest { .. }, [pending, Reply::List(all)]) => {
             let delivered = match pending {
                 Reply::Error(error) if has_no_group(error) => 0,
-                Reply::Error(error) if error.starts_with(NO_REPLICAS) => {
+                Reply::Error(error) if is_refusal(error) => {
                     return Some(Answer::Refused);
                 }
                 Reply::List(parts) if let [Reply::Number(count), ..] = parts[..] => count as usize,

@@ -21,6 +21,15 @@ pub(super) const IN_DOUBT: &str = "INDOUBT ";
 /// The error of a node without a majority or a leader.
 pub(super) const NO_REPLICAS: &str = "NOREPLICAS ";
 
+/// The errors of a node that is really loading something. Any other LOADING is a NOREPLICAS under another code.
+const REALLY_LOADING: [&str; 5] = [
+    "LOADING the leader is still building",
+    "LOADING this cluster has no complete copy",
+    "LOADING this node does not have the users",
+    "LOADING this node is joining",
+    "LOADING this node needs a snapshot",
+];
+
 /// The error for a request that is not retried, because it may be what stopped its leader.
 pub(super) const SUSPECT: &str = "ERR the leader stopped while it was running this request";
 
@@ -48,16 +57,23 @@ pub(super) enum Reply {
     Other(String),
 }
 
+/// Whether an error is NOREPLICAS, or the LOADING that a client library gets in its place.
+pub(crate) fn is_refusal(error: &str) -> bool {
+    let is_renamed = error.starts_with("LOADING ")
+        && !REALLY_LOADING.iter().any(|start| error.starts_with(start));
+    is_renamed || error.starts_with(NO_REPLICAS)
+}
+
 /// Returns the outcome that the error `line` stands for, or `None` if `op` must never get this error.
 pub(super) fn error(op: &Op, line: &str) -> Option<Outcome> {
     if *op == Op::DbSize {
-        return line.starts_with(NO_REPLICAS).then_some(Outcome::Refused);
+        return is_refusal(line).then_some(Outcome::Refused);
     }
     let batch = matches!(op, Op::GetBoth { .. } | Op::InOrder { .. } | Op::Transact { .. });
     let alone = op.is_read() && (op.key().is_some() || batch);
     let refused = match op {
         Op::Save => line.contains(SAVE_ERROR) || line.contains(DUMP_ERROR),
-        _ if line.starts_with(NO_REPLICAS) => true,
+        _ if is_refusal(line) => true,
         Op::Set { key, .. } if key == FATAL_KEY && line.starts_with(SUSPECT) => true,
         // A read from a majority may have to write back what it found, but needs no clock.
         _ => !op.is_read() && line.starts_with(CLOCK_ERROR),

@@ -166,6 +166,12 @@ impl Routes {
 }
 
 impl Host {
+    /// Whether the node runs and accepts connections, as it still does while a shutdown winds its clients down.
+    pub(super) fn listens(&self) -> bool {
+        self.phase != Phase::Closing
+            && self.node.as_ref().is_some_and(|node| node.accepts_connections())
+    }
+
     pub(super) fn new(case: &Case, id: usize) -> Self {
         let config = &case.config;
         Self {

@@ -540,8 +540,7 @@ impl<'c> World<'c> {
         if self.impostor_accepts(call, at_us) {
             return;
         }
-        let refuses = self.hosts[to].node.is_none() || self.hosts[to].phase != Phase::Serving;
-        if refuses || self.is_refused(call) {
+        if !self.hosts[to].listens() || self.is_refused(call) {
             return self.net.schedule(at_us, Event::Refused(call));
         }
         // The operating system accepts, even if the process is busy.
@@ -569,7 +568,7 @@ impl<'c> World<'c> {
     /// Passes a connection that the operating system has accepted to the node, if the same process is still serving.
     fn accept_link(&mut self, node: usize, incarnation: u64, end: usize) {
         let host = &self.hosts[node];
-        if host.node.is_none() || host.incarnation != incarnation || host.phase != Phase::Serving {
+        if !host.listens() || host.incarnation != incarnation {
             return self.net.close(end);
         }
         let mut addresses = Addresses::UNKNOWN;

@@ -7,6 +7,7 @@ use base::time::Now;
 use node::{Node, cluster_problems};
 
 use crate::{
+    dialect::is_refusal,
     history::{Entry, Outcome},
     oracle::{Failure, Kind},
 };
@@ -75,7 +76,7 @@ impl ChangeRefusals {
         (line, reply): (&str, &str),
         is_explained: bool,
     ) -> Result<(), Failure> {
-        if is_explained || !(reply.starts_with("NOREPLICAS") || reply.starts_with("INDOUBT")) {
+        if is_explained || !(is_refusal(reply) || reply.starts_with("INDOUBT")) {
             self.0.remove(&id);
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! A graceful shutdown after SIGTERM, in the same phases as in the reactor:
 //!
-//! 1. The node accepts no connections, transfers leadership, and answers outstanding requests.
+//! 1. The node winds its workers down, stops accepting connections, transfers leadership, and answers outstanding
+//!    requests.
 //! 2. When that is done, takes too long, or a second SIGTERM arrives, it handles no input and closes its log.
 //! 3. The process ends, and its connections with it.
 

@@ -269,6 +269,14 @@ named! {
         IgnoresKill => "ignores_kill",
         /// A node that was frozen runs the writes of clients that have left meanwhile.
         RunsAbandonedWrites => "runs_abandoned_writes",
+        /// A pipeline gets LOADING or is closed, although one of its writes may take effect.
+        LoadingBesideWrite => "loading_beside_write",
+        /// The writes of a pipeline run although an earlier request of it has got LOADING.
+        WritesAfterLoading => "writes_after_loading",
+        /// Each piece of a long pipeline is taken for a new pipeline.
+        EndsPipelineAtPiece => "ends_pipeline_at_piece",
+        /// A stop or a change of role closes a worker that has just been handed a job.
+        ClosesWithoutWindDown => "closes_without_wind_down",
         /// A leader that lacks the link to a follower does not hand over to a member that reaches both.
         LeadsDespiteBrokenLink => "leads_despite_broken_link",
         /// L26: a follower with a lease reads a key that an entry in its log is about to change.

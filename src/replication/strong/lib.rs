@@ -68,7 +68,7 @@ pub use crate::{
         forwarding::Routed,
         retries::suspect_replies,
         session::{Batch, Moment, Outcome, Place, Session, Unblock},
-        sessions::Sessions,
+        sessions::{Finished, Sessions},
         spread::Replication,
         submission::{After, Submission, Ticket},
     },

@@ -199,6 +199,6 @@ pub(crate) fn sessions_with(request: &str) -> Sessions {
 
 /// Returns the replies of the next finished attempt.
 pub(crate) fn finished(sessions: &mut Sessions) -> Option<String> {
-    let (_, _, replies, _) = sessions.poll_finished()?;
+    let replies = sessions.poll_finished()?.replies;
     Some(String::from_utf8_lossy(replies.bytes(0, replies.len())).into_owned())
 }

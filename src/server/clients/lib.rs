@@ -13,6 +13,7 @@
 //! | [`replicas`] | the Redis replicas that follow this node, and their stream of commands |
 //! | [`ports`] | the ports that emulate Redis Sentinel and Redis Cluster, and how clients reach the members |
 //! | [`idle`], [`kill_filter`], [`roles`] | which connections a timeout, CLIENT KILL or a new leader closes |
+//! | [`wind_down`] | the last moments before a planned close, in which clients get no more jobs |
 //! | [`audit`] | the flushes and administrative commands that wait for their line in the audit trail |
 //! | [`numbering`] | whether clients may select the database numbers 1 and 2 |
 //! | [`refusal`] | the error for a request that the cluster can't serve |
@@ -30,3 +31,4 @@ pub mod roles;
 pub mod subscribers;
 pub mod tracking;
 pub mod waiting;
+pub mod wind_down;

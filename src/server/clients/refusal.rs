@@ -1,4 +1,4 @@
-//! The NOREPLICAS reply, which explains why a request was not executed.
+//! The NOREPLICAS reply, which explains why a request was not executed. A client library may get it as LOADING.
 
 use cluster::Cluster;
 use data::command::op::Answer;

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    connections::{Connection, Connections, state::Client},
+    connections::{Connection, Connections, jobs::RECORDING_MAX, state::Client},
     ports::directory::Directory,
+    wind_down::WindDown,
 };
 use base::{
     probe::{Mutant, planted},
-    proto::TOOL_NAME,
     record::{Db, NodeId},
     time::{Earliest, Instant, Millis, Now},
 };
@@ -75,6 +75,10 @@ pub struct Roles {
     demoted: Option<Demotion>,
     /// The clients that are to be closed between two requests, and by when at the latest.
     outdated: BTreeMap<LinkId, Instant>,
+    /// Whether `outdated` has new clients, for which no wind-down has been considered yet.
+    has_new_outdated: bool,
+    /// Set while the outdated clients get no more jobs, and are not closed yet.
+    wind_down: Option<WindDown>,
     /// The clients that accept no more requests, and wait for their last replies.
     shut: BTreeSet<LinkId>,
 }
@@ -154,7 +158,7 @@ impl Roles {
 
     #[inline]
     pub fn is_closing(&self) -> bool {
-        !self.outdated.is_empty() || !self.shut.is_empty()
+        !self.outdated.is_empty() || !self.shut.is_empty() || self.wind_down.is_some()
     }
 
     /// Reports the established leader. `sentinel` has this node's ports if one of them is a sentinel port, so that
@@ -212,10 +216,12 @@ impl Roles {
     fn outdate(&mut self, now: Instant, links: Vec<LinkId>) {
         for link in links.into_iter().filter(|_| !planted(Mutant::KeepsClientsOfOldRole)) {
             self.outdated.entry(link).or_insert(now + COMPLETION_MAX);
+            self.has_new_outdated = true;
         }
     }
 
-    /// Shuts the outdated clients that are between two requests. Returns how their blocking commands must end.
+    /// Winds the outdated clients down, and then shuts those that are between two requests. Returns how their blocking
+    /// commands must end.
     pub fn shut_outdated(
         &mut self,
         now: Now,
@@ -223,14 +229,33 @@ impl Roles {
         strong: &Engine,
         is_monitor: impl Fn(LinkId) -> bool,
     ) -> Vec<(LinkId, Unblock)> {
+        // Tools, replicas and monitors keep their connections.
+        self.outdated.retain(|&link, _| {
+            let Some(Client { connection, jobs, .. }) = table.get(link) else { return false };
+            let copies = connection.is_replica() || strong.sessions.is_exporting(link);
+            let is_exempt = connection.is_tool() || copies || is_monitor(link);
+            (jobs.is_winding_down() || !is_exempt) && !connection.is_closing()
+        });
+
+        // If any of the others is a worker, they first get a moment to record the jobs that they have taken.
+        if std::mem::take(&mut self.has_new_outdated) {
+            let links = Vec::from_iter(self.outdated.keys().copied());
+            let begun = WindDown::begin(now.mono, RECORDING_MAX, &links, table, strong);
+            if let Some((wind_down, pops)) = begun {
+                self.wind_down = Some(wind_down);
+                return pops.into_iter().map(|link| (link, Unblock::Withdrawn)).collect();
+            }
+        }
+        self.wind_down.take_if(|wind_down| wind_down.poll_ended(now.mono, table));
+        if self.wind_down.is_some() {
+            return Vec::new();
+        }
+
+        // Shut each client when it has completed what it has begun, or has had enough time for that.
         let (mut endings, before) = (Vec::new(), self.shut.len());
         self.outdated.retain(|&link, until| {
-            let Some(Client { connection, .. }) = table.get(link) else { return false };
-            let is_tool = *connection.library()[0] == *TOOL_NAME.as_bytes();
-            let copies = connection.is_replica() || strong.sessions.is_exporting(link);
-            if is_tool || copies || is_monitor(link) || connection.is_closing() {
-                return false;
-            } else if !is_between_requests(connection) && now.mono < *until {
+            let Some(Client { connection, jobs, .. }) = table.get(link) else { return false };
+            if !jobs.is_held && !is_between_requests(connection) && now.mono < *until {
                 return true;
             }
             // A client would take any later reply for that of its blocking command.
@@ -269,7 +294,10 @@ impl Roles {
         due.maybe(self.told_replica.until);
         due.maybe(self.told_at_shared_port.until);
         due.maybe(self.demoted.map(|demotion| demotion.until));
-        due.maybe(self.outdated.values().min().copied());
+        match self.wind_down {
+            Some(wind_down) => due.maybe(Some(wind_down.next_timer())),
+            None => due.maybe(self.outdated.values().min().copied()),
+        }
     }
 
     pub fn forget(&mut self, link: LinkId) {

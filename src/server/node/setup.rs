@@ -7,6 +7,7 @@ use base::{
     time::Instant,
 };
 use capacity::budget::Shares;
+use clients::wind_down::WindDown;
 use data::command::{parameters::Settings, tuning::Tuning};
 use driver::Access;
 
@@ -84,6 +85,15 @@ pub(crate) struct Stopping {
     pub(crate) overdue: bool,
     /// Whether the node wants to stop, because a client has sent SHUTDOWN or the node was removed.
     pub(crate) stops: bool,
+    /// Set during the first part of a shutdown, in which the clients are still served but get no more jobs.
+    pub(crate) wind_down: Option<WindDown>,
+}
+
+impl Stopping {
+    /// Whether a shutdown has reached the point from which the node accepts no requests.
+    pub(crate) const fn has_shut_clients(&self) -> bool {
+        self.draining.is_some() && self.wind_down.is_none()
+    }
 }
 
 #[cfg(test)]

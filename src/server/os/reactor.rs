@@ -200,6 +200,7 @@ impl Reactor {
         self.turn(self.clock.now(), &events)?;
         while !self.has_ended() {
             self.sleep_and_turn(self.sleep_time(), &mut events)?;
+            self.maybe_close_listeners();
         }
         self.close()
     }

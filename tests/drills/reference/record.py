@@ -99,7 +99,7 @@ class Record(threading.Thread):
                     connection.call(*words)
             write.acknowledged_at = time.time()
         except ErrorReply as error:
-            write.is_void = str(error).startswith(("NOREPLICAS", "READONLY"))
+            write.is_void = str(error).startswith(("LOADING", "NOREPLICAS", "READONLY"))
 
     def check(self, host: Host, action: str = "list") -> None:
         """Fails unless the cluster has every acknowledged write. With the action `work`, a worker runs the jobs."""

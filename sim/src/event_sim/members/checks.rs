@@ -16,11 +16,12 @@ use base::{
 };
 use node::Node;
 
-/// Prefixes of the errors with which a node rejects requests that it can't serve in its current state.
+/// Parts of the errors with which a node rejects requests that it can't serve in its current state. The code of the
+/// last two depends on the client.
 const NO_USERS: &str = "LOADING this node does not have the users";
 const JOINING: &str = "LOADING this node is joining";
-const LEAVING: &str = "NOREPLICAS this node is leaving";
-const DISPLACED: &str = "NOREPLICAS this node may not have the data";
+const LEAVING: &str = "this node is leaving";
+const DISPLACED: &str = "this node may not have the data";
 
 impl World<'_> {
     /// Checks that a node has not gone back to a configuration older than one under which it has sent a message (M2).

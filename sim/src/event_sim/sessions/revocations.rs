@@ -7,6 +7,7 @@ use node::Node;
 use super::step::{Next, View};
 use crate::{
     case::Task,
+    dialect::is_refusal,
     oracle::{Failure, Kind},
 };
 
@@ -81,7 +82,7 @@ impl Revocations {
                 let listens = view.nodes.get(used_at).is_some_and(|node| node.listens);
                 return Ok(if listens { Next::SendTo(used_at, log_in) } else { Next::Close });
             }
-            (Step::Revoke, [Answer::Error(error)]) if error.starts_with("NOREPLICAS") => {
+            (Step::Revoke, [Answer::Error(error)]) if is_refusal(error) => {
                 *has_keys = Some(true);
                 return Ok(Next::Close);
             }

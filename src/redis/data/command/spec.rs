@@ -64,6 +64,8 @@ pub struct Spec {
     pub is_about_messages: bool,
     /// Whether the command can block on a key.
     pub blocks: bool,
+    /// Whether the command takes elements out of a queue for its client, as BRPOP, LMOVE and XREADGROUP do.
+    pub pops: bool,
     /// Whether the command runs as a function, names a key or a channel first, and has a reply that the node passes on
     /// without further handling. A connection takes consecutive requests of this kind as one batch.
     pub is_plain: bool,
@@ -227,6 +229,13 @@ const fn contains(text: &str, word: &str) -> bool {
     same == word.len()
 }
 
+/// Whether a command takes elements out of a list, a set, a sorted set or a stream for its client.
+const fn pops(name: &str, group: Group) -> bool {
+    let moves = contains(name, "lmove") || contains(name, "zmove");
+    let is_pop = contains(name, "pop") && !matches!(group, Group::Json);
+    moves || is_pop || matches!(name.as_bytes(), b"xreadgroup")
+}
+
 /// Whether a command flushes data, or changes users, settings, members, shards or the leader.
 #[rustfmt::skip]
 const fn is_audited(name: &str) -> bool {
@@ -300,6 +309,7 @@ impl Spec {
             is_leaderless: false,
             may_write: matches!(flags.as_bytes(), [b'w', b'r', ..]),
             blocks: contains(flags, "blocking"),
+            pops: pops(name, group),
             needs_types: false,
             is_of_module: matches!(group, Group::Bloom | Group::Json | Group::Search),
             is_new: is_new(name),
@@ -339,6 +349,13 @@ impl Spec {
             || matches!(run, Run::Batch)
             || matches!(self.name.as_bytes(), b"flushall" | b"flushdb" | b"swapdb");
         Self { run, may_write, is_plain: is_plain || publishes, is_compound, may_flush, ..self }
+    }
+
+    /// Whether the command can hand a job to a worker, because it pops or runs a script that may write.
+    #[must_use]
+    #[inline]
+    pub const fn may_take_job(&self) -> bool {
+        self.pops || (self.may_write && matches!(self.run, Run::Script))
     }
 
     /// Whether the command treats each of its keys independently, so that it can be split among shards.

@@ -190,6 +190,8 @@ pub struct Batch {
     /// The node raises the number with `Sessions::expect_last_to_read` after it has submitted such a script. Answering
     /// a script does not lower it, but it is reset to 0 when a request turns out to need the leader.
     pub(crate) likely_reads: u32,
+    /// True if the batch must fail without running, because an earlier request of its pipeline has got LOADING.
+    pub(super) is_refused: bool,
     /// Set while the batch waits until there is memory for its replies.
     pub(super) postponed: Option<Postponed>,
 }
@@ -427,6 +429,7 @@ impl Session {
                 spare.after = after;
                 spare.blocks = blocks;
                 spare.likely_reads = 0;
+                spare.is_refused = false;
                 spare
             }
             None => Box::new(Batch {
@@ -437,6 +440,7 @@ impl Session {
                 class: Class::Read,
                 blocks,
                 likely_reads: 0,
+                is_refused: false,
                 postponed: None,
             }),
         });
@@ -456,8 +460,9 @@ impl Session {
 
         // Fail the writes of a client that has hung up and may have repeated them elsewhere, because they could
         // overwrite newer data. A batch that belongs to the router does not fail here, because some of its requests may
-        // have been sent already.
-        if self.is_abandoned && batch.class == Class::Write && !self.is_routed {
+        // have been sent already. The rest of a refused pipeline fails in the same way.
+        let is_late_write = self.is_abandoned && batch.class == Class::Write && !self.is_routed;
+        if is_late_write || batch.is_refused {
             self.attempt =
                 Attempt::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: false });
             return None;
@@ -715,7 +720,7 @@ impl Batch {
     fn class_if_joined(&self, class: Class, request: &Submission<'_>) -> Option<Class> {
         let is_full = self.requests.size() >= BATCH_SIZE_MAX
             || (!request.scripts.is_empty() && self.requests.scripts_size() >= BATCH_SIZE_MAX);
-        if is_full {
+        if is_full || self.is_refused {
             return None;
         }
 
@@ -746,6 +751,17 @@ impl Batch {
     /// Whether the batch is a blocking command.
     pub const fn blocks(&self) -> bool {
         self.blocks
+    }
+
+    /// Whether the batch is a blocking command that takes elements, such as BRPOP.
+    pub fn is_blocking_pop(&self) -> bool {
+        self.blocks && self.requests.called(0).pops
+    }
+
+    /// Whether the batch is of a class that can have writes. This is cheaper than looking at its requests.
+    #[inline]
+    pub const fn can_have_writes(&self) -> bool {
+        matches!(self.class, Class::Keyless | Class::Write)
     }
 
     /// Whether the batch is KEYS, RECORDS or SNAPSHOT. Other requests are checked again when they run, if their user's

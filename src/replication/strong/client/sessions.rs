@@ -58,6 +58,28 @@ pub struct Sessions {
     pub(crate) wants_turn: bool,
 }
 
+/// An attempt that has finished, and whose outcome the node has yet to pass to the connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Finished<'a> {
+    pub client: LinkId,
+    pub batch: &'a Batch,
+    /// The replies to the next requests of `batch`, if `outcome` says that they are answered.
+    pub replies: &'a Replies,
+    pub outcome: Outcome,
+    session: &'a Session,
+}
+
+impl Finished<'_> {
+    /// Whether a write is queued behind the next `answered` requests, and [`Sessions::refuse_queued`] can't stop it.
+    /// That is so if the router has the batch, because it sends requests to several shards at once.
+    pub fn has_unstoppable_write(&self, answered: usize) -> bool {
+        let Batch { requests, first, .. } = self.batch;
+        let has_later_write = (first + answered..requests.len()).any(|at| requests.may_write(at))
+            || self.session.batches.iter().skip(1).any(|batch| batch.may_write());
+        self.session.is_routed && has_later_write
+    }
+}
+
 impl Sessions {
     pub(crate) fn new(timeout: Millis) -> Self {
         Self { timeout, ..Self::default() }
@@ -115,6 +137,14 @@ impl Sessions {
         }
     }
 
+    /// Makes the requests that a client has queued so far fail without running, unless the router has some of them.
+    /// Must be called between two attempts.
+    pub fn refuse_queued(&mut self, client: LinkId) {
+        if let Some(session) = self.get_mut(client).filter(|session| !session.is_routed) {
+            session.batches.iter_mut().for_each(|batch| batch.is_refused = true);
+        }
+    }
+
     /// Returns a client's unanswered batches of requests, oldest first.
     pub fn open_batches(&mut self, client: LinkId) -> impl Iterator<Item = &mut Batch> {
         let session = self.get_mut(client);
@@ -164,6 +194,13 @@ impl Sessions {
     /// Whether the client is blocked on a key.
     pub fn is_blocked(&self, client: LinkId) -> bool {
         self.get(client).is_some_and(|session| session.is_blocked)
+    }
+
+    /// Whether the client's only unanswered request is a pop that may block.
+    pub fn has_only_blocking_pop(&self, client: LinkId) -> bool {
+        self.get(client).is_some_and(|session| {
+            session.batches.len() == 1 && session.batches[0].is_blocking_pop()
+        })
     }
 
     /// Whether the client's blocking command was told to end, and has no reply yet.
@@ -394,10 +431,9 @@ impl Sessions {
         })
     }
 
-    /// Returns the next batch whose attempt has finished, with its client, replies and outcome.
-    /// [`Sessions::on_delivered`] must be called next.
+    /// Returns the next batch whose attempt has finished. [`Sessions::on_delivered`] must be called next.
     #[inline]
-    pub fn poll_finished(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
+    pub fn poll_finished(&mut self) -> Option<Finished<'_>> {
         let is_finished = |client: &LinkId| {
             self.get(*client).is_some_and(|session| matches!(session.attempt, Attempt::Over(_)))
         };
@@ -408,7 +444,9 @@ impl Sessions {
             session.replace_timeout();
         }
         let Attempt::Over(outcome) = session.attempt else { return None };
-        Some((client, session.batches.front()?, &session.replies, outcome))
+        let session = &*session;
+        let (batch, replies) = (session.batches.front()?, &session.replies);
+        Some(Finished { client, batch, replies, outcome, session })
     }
 
     /// Records that the replies were delivered. `is_paused` means that the client must read its output before it gets

@@ -47,6 +47,7 @@ pub mod buffers;
 pub mod closing;
 mod connection;
 mod inputs;
+pub mod jobs;
 pub mod list;
 mod readers;
 pub mod state;

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::buffers::Counted;
+use super::{buffers::Counted, jobs::Jobs};
 use crate::connections::{Connection, Ticket};
 use base::{
     record::Db,
@@ -39,6 +39,7 @@ pub struct Client {
     pub counted: Counted,
     /// The databases that the client has written to, for WAIT.
     pub wrote: Wrote,
+    pub jobs: Jobs,
     pub client_info: ClientInfo,
     /// Operations that are not answered yet.
     pub asked: Asked,

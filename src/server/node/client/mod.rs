@@ -23,6 +23,7 @@ use clients::{
     connections::{
         Connection, Connections, Ticket,
         buffers::Counted,
+        jobs::Jobs,
         list,
         state::{Caller, Client, ClientInfo, InputState, Wrote},
     },
@@ -151,6 +152,7 @@ impl Clients {
             input: InputState::Small,
             counted: Counted::default(),
             wrote: Wrote::default(),
+            jobs: Jobs::default(),
             client_info: ClientInfo::new(addresses, self.unix_socket.as_ref(), now, login),
             asked: Asked::default(),
         };

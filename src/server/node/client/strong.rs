@@ -33,7 +33,7 @@ use monitoring::{
     observer::Observer,
     stats::Stats,
 };
-use strong::{Batch, Engine, Outcome};
+use strong::{Batch, Engine, Finished, Outcome};
 
 /// A reply that the node handles itself, and that is not yet the one for the client.
 #[derive(Debug)]
@@ -52,9 +52,8 @@ pub(crate) fn deliver(
     refusal: impl FnOnce() -> Refusal,
     continuation: &mut Option<Continuation>,
 ) -> bool {
-    let Some((link, batch, replies, outcome)) = strong.sessions.poll_finished() else {
-        return false;
-    };
+    let Some(finished) = strong.sessions.poll_finished() else { return false };
+    let Finished { client: link, batch, replies, outcome, .. } = finished;
     let failures = match outcome {
         Outcome::Answered => None,
         Outcome::Failed { end, is_in_doubt } => Some(failures(&refusal(), batch, end, is_in_doubt)),
@@ -76,15 +75,21 @@ pub(crate) fn deliver(
     if monitoring.observer.hot_keys.is_on() {
         sample_keys(now, &mut monitoring.observer.hot_keys, batch, replies);
     }
-    let mut executed = 0;
+    let (mut executed, mut has_errors, mut closes) = (0, false, false);
     table.give(link, |client, limits| {
-        executed = count(monitoring, now, client, batch, replies);
+        let counted = count(monitoring, now, client, batch, replies);
+        (executed, has_errors) = (counted.nanos, counted.has_errors);
         let connection = &mut client.connection;
+        if has_errors {
+            closes = judge_errors(connection, &finished, replies);
+        } else if batch.can_have_writes() {
+            connection.replies.pipeline.on_possible_write();
+        }
         if !connection.replies.trail.is_empty() {
             audit(&mut connection.replies.trail, batch, replies, flush);
         }
         if flush.is_none() {
-            give(connection, limits, batch, replies);
+            give(connection, limits, batch, replies, has_errors);
             is_backed_up = connection.is_backed_up(limits);
         }
         flush.is_none()
@@ -101,10 +106,51 @@ pub(crate) fn deliver(
             .on_waited(now, called, waited, || table.get(link).map(Client::for_slow_log));
     }
     strong.sessions.on_delivered(now.mono, link, is_backed_up);
+    if has_errors {
+        stop_pipeline(link, closes, strong, table);
+    }
     if is_backed_up {
         revocation::check_open_requests(link, strong, table);
     }
     true
+}
+
+/// Keeps a client's queued requests from running if it is going to repeat them, because it has got LOADING or because
+/// its connection `closes` now.
+#[cold]
+fn stop_pipeline(link: LinkId, closes: bool, strong: &mut Engine, table: &mut Connections) {
+    let is_refused = |client: &Client| client.connection.replies.pipeline.is_refused();
+    if closes || table.get(link).is_some_and(is_refused) {
+        strong.sessions.refuse_queued(link);
+    }
+    if closes {
+        table.close(link);
+    }
+}
+
+/// Tells the connection whether its pipeline may write, given `replies`, some of which are errors. Returns whether the
+/// connection must be closed instead of getting them.
+///
+/// A blocking pop that is in doubt ends with a close, which workers outlive, unlike INDOUBT. Sending it again does no
+/// harm, as long as no other write of the pipeline takes effect.
+#[cold]
+fn judge_errors(connection: &mut Connection, finished: &Finished<'_>, replies: &Replies) -> bool {
+    let (batch, pipeline) = (finished.batch, &mut connection.replies.pipeline);
+    if finished.has_unstoppable_write(replies.len()) {
+        pipeline.on_possible_write();
+    }
+    let is_pop_in_doubt = batch.is_blocking_pop() && error_of(batch, replies, 0) == Some("INDOUBT");
+    if is_pop_in_doubt && pipeline.may_be_repeated(batch.requests.context.style) {
+        return true;
+    }
+
+    let is_refused = |at| {
+        error_of(batch, replies, at) == Some("NOREPLICAS") && !is_from_script(batch, replies, at)
+    };
+    if (0..replies.len()).any(|at| batch.requests.may_write(batch.first + at) && !is_refused(at)) {
+        pipeline.on_possible_write();
+    }
+    false
 }
 
 /// Passes the replies to the audited requests of a batch to the audit trail. `flush` is set if the batch is a FLUSHALL
@@ -178,20 +224,29 @@ fn failures(refusal: &Refusal, batch: &Batch, end: usize, is_in_doubt: bool) -> 
     replies
 }
 
-/// Records the requests of a batch for INFO and the slow log, and returns the nanoseconds of their execution.
+/// What [`count`] has found in a batch.
+#[derive(Clone, Copy, Debug)]
+struct Counted {
+    /// The time that the execution of the requests has taken.
+    nanos: u64,
+    has_errors: bool,
+}
+
+/// Records the requests of a batch for INFO and the slow log, and notes those that may have handed out a job.
 /// Consecutive similar requests are counted together.
 fn count(
     Monitoring { observer, stats }: &mut Monitoring,
     now: Now,
-    client: &Client,
+    client: &mut Client,
     batch: &Batch,
     replies: &Replies,
-) -> u64 {
+) -> Counted {
     let requests = &batch.requests;
     stats.traffic.on_lookups(replies.lookups);
     replies.failures.iter().for_each(|call| observer.count_failed(call));
     let (mut at, end) = (batch.first, batch.first + replies.len());
     let (answered_at, mut executed) = (now.mono.plus_nanos(observer.delays.turns.current), 0);
+    let mut has_errors = false;
     for place in &batch.places {
         while at < place.end.min(end) {
             let (called, failed) =
@@ -205,6 +260,12 @@ fn count(
                 1 + replies.before_resp_error(at - batch.first + 1, at - batch.first + alike);
             let mut note = Note::new(called, times as u32, place.since, Some(Db::STRONG));
             note.failed = failed;
+            has_errors |= failed.is_some();
+            if called.may_take_job() {
+                client.jobs.on_answered(now.mono, called);
+                // A pop that was withdrawn has an empty reply.
+                client.jobs.is_held |= batch.blocks() && replies.bytes(0, 1).is_empty();
+            }
             observer.count_many(called, failed, note.times);
             let first = at - batch.first;
             executed += observer.time(called, replies.timing.of(first..first + times));
@@ -219,7 +280,7 @@ fn count(
             observer.on_slow(now, Abridged::of(called, args), nanos, client.for_slow_log());
         });
     }
-    executed
+    Counted { nanos: executed, has_errors }
 }
 
 /// Counts requests in the load statistics of the strong databases. Also counts the commands inside transactions, and
@@ -278,11 +339,18 @@ fn is_error(batch: &Batch, replies: &Replies, at: usize) -> bool {
 }
 
 /// Gives a connection the replies to a batch, each at the position of its request.
-fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &Replies) {
+fn give(
+    connection: &mut Connection,
+    limits: &Limits,
+    batch: &Batch,
+    replies: &Replies,
+    has_errors: bool,
+) {
     match batch.after {
         After::Finish => {
             let reply = replies.bytes(0, 1);
-            let renamed = connection.renamed_refusal(reply, batch.requests.context.style);
+            let style = batch.requests.context.style;
+            let renamed = connection.replies.pipeline.renamed_refusal(reply, style);
             let is_carried_out = is_carried_out(reply, batch);
             return connection.on_executed(
                 renamed.as_deref().unwrap_or(reply),
@@ -300,14 +368,14 @@ fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &R
     for place in &batch.places {
         let end = replies.len().min(place.end - batch.first);
         while let Some((at, apart)) = apart.next_if(|(at, _)| *at < end) {
-            give_range(connection, batch, replies, given..*at);
+            give_range(connection, batch, replies, given..*at, has_errors);
             match apart {
                 Apart::Excerpts(all) => connection.give_long(replies.bytes(*at, at + 1), all),
                 Apart::Value(value) => connection.give_value(value),
             }
             given = at + 1;
         }
-        give_range(connection, batch, replies, given..end);
+        give_range(connection, batch, replies, given..end, has_errors);
         given = end;
         connection.end_place(batch.first + end == place.end && !place.goes_on, limits);
         if given == replies.len() {
@@ -318,13 +386,19 @@ fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &R
 
 /// Gives a connection a range of replies that have no parts outside the reply buffer.
 #[inline(always)]
-fn give_range(connection: &mut Connection, batch: &Batch, replies: &Replies, range: Range<usize>) {
+fn give_range(
+    connection: &mut Connection,
+    batch: &Batch,
+    replies: &Replies,
+    range: Range<usize>,
+    has_errors: bool,
+) {
     let mut given = range.start;
-    if connection.speaks_cluster() {
+    if has_errors {
         for at in range.clone() {
-            let reply = replies.bytes(at, at + 1);
-            if let Some(renamed) = connection.renamed_refusal(reply, batch.requests.context.style)
-                && !is_from_script(batch, replies, at)
+            let (reply, style) = (replies.bytes(at, at + 1), batch.requests.context.style);
+            if !is_from_script(batch, replies, at)
+                && let Some(renamed) = connection.replies.pipeline.renamed_refusal(reply, style)
             {
                 connection.give(replies.bytes(given, at));
                 connection.give(&renamed);

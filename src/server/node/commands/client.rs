@@ -59,17 +59,20 @@ pub(super) fn set_info<'a>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    let [name, version] = &mut connection.library;
-    let (field, error) = match &word(args, 2).to_ascii_lowercase()[..] {
+    let value = |error| checked_name(word(args, 3)).map_err(|_| Fixed(error));
+    match &word(args, 2).to_ascii_lowercase()[..] {
         b"lib-name" => {
-            (name, "ERR lib-name cannot contain spaces, newlines or special characters.")
+            let name =
+                value("ERR lib-name cannot contain spaces, newlines or special characters.")?;
+            connection.set_library_name(name);
         }
         b"lib-ver" => {
-            (version, "ERR lib-ver cannot contain spaces, newlines or special characters.")
+            let version =
+                value("ERR lib-ver cannot contain spaces, newlines or special characters.")?;
+            connection.library[1] = version.into();
         }
         _ => return Err(CommandError::Word("ERR Unrecognized option '", word(args, 2), "'")),
-    };
-    *field = checked_name(word(args, 3)).map_err(|_| Fixed(error))?.into();
+    }
     ok(reply)
 }
 

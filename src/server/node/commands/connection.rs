@@ -77,7 +77,7 @@ impl<'a> Hello<'a> {
     ) {
         connection.resp3 = self.is_resp3.unwrap_or(connection.resp3);
         match self.name {
-            Some(name) if name == TOOL_NAME.as_bytes() => connection.library[0] = name.into(),
+            Some(name) if name == TOOL_NAME.as_bytes() => connection.set_library_name(name),
             Some(name) => connection.name = name.into(),
             None => {}
         }

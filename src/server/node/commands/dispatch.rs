@@ -23,7 +23,7 @@ use std::iter::Peekable;
 use super::{
     access,
     call::{Call, Request},
-    closed_numbers, cluster, last_line, leaderless, pages, pause, pubsub, strong,
+    closed_numbers, cluster, last_line, leaderless, outages, pages, pause, pubsub, strong,
     table::{self, Function, Row},
     transaction,
 };
@@ -31,7 +31,7 @@ use base::{
     proto::{Args, Style, http},
     record::Db,
 };
-use clients::connections::{Connection, Server};
+use clients::connections::{Connection, Server, state::Client};
 use data::command::CommandError;
 
 /// A [`Call`] is the node while it executes the input of one client.
@@ -69,6 +69,22 @@ impl Server for Call<'_> {
             let is_refused = pause::refuse_abandoned(self, request);
             if is_refused {
                 return true;
+            }
+        }
+
+        // A client that was told LOADING may repeat its whole pipeline, so the rest of that must not run.
+        if self.connection().replies.pipeline.is_refused() {
+            let is_refused = outages::refuse_rest_of_pipeline(self, request);
+            if is_refused {
+                return true;
+            }
+        }
+
+        // A client that is about to be closed gets no more jobs.
+        if self.client().jobs.is_winding_down() {
+            let is_held = outages::hold_late_pop(self, request);
+            if is_held {
+                return false;
             }
         }
 
@@ -119,9 +135,11 @@ impl Server for Call<'_> {
         let is_paused = self.node.clients.client_pause.is_on();
 
         // The connection must use a strong database, and be in no special mode, such as MULTI or READONLY.
-        let connection = self.connection();
+        let Client { connection, jobs, .. } = self.client();
         let is_simple_connection = connection.is_ordinary()
             && !connection.is_abandoned()
+            && !connection.replies.pipeline.is_refused()
+            && !jobs.is_winding_down()
             && connection.db() == Db::STRONG
             && !closed_numbers::is_selected(connection);
         if !is_simple_connection || is_monitored || lacks_users || is_paused {

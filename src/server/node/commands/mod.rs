@@ -22,6 +22,7 @@ mod dispatch;
 mod last_line;
 mod leaderless;
 mod loading;
+mod outages;
 mod pages;
 mod strong;
 mod table;

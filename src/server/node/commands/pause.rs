@@ -94,6 +94,11 @@ fn applies_to(call: &Call<'_>, Request { called, args, .. }: Request<'_>) -> boo
 /// Refuses a write of a client that has given up (`docs/internals/requests.md#late-writes`). Returns whether it did.
 #[cold]
 pub(super) fn refuse_abandoned(call: &mut Call<'_>, request: Request<'_>) -> bool {
+    refuse_write(call, request, ABANDONED)
+}
+
+/// Answers a request with `error` if it writes, or is the EXEC of a transaction that does. Returns whether it did.
+pub(super) fn refuse_write(call: &mut Call<'_>, request: Request<'_>, error: &str) -> bool {
     let Request { called, args, .. } = request;
     let Some(client) = call.node.clients.table.get(call.link) else { return false };
     let is_queued = client.connection.multi.is_open() && called.name != "exec";
@@ -104,7 +109,7 @@ pub(super) fn refuse_abandoned(call: &mut Call<'_>, request: Request<'_>) -> boo
         call.connection().discard();
     }
     call.connection().begin_reply();
-    call.fail(request, ABANDONED);
+    call.fail(request, error);
     true
 }
 

@@ -123,6 +123,9 @@ impl Node {
         self.clients.accounts.unauthenticated.postpone(span);
         self.cluster.handle_pause(span);
         self.stopping.draining = self.stopping.draining.map(|until| until + span);
+        if let Some(wind_down) = &mut self.stopping.wind_down {
+            wind_down.postpone(span);
+        }
         self.postpone_for_member(now);
         self.postpone_deadlines(now);
     }

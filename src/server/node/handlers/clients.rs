@@ -406,9 +406,12 @@ impl Node {
         // A peer can be told from a client only by its first bytes, so the limit includes a reserve for peers.
         let links_max = clients_max + self.members.links_reserved();
         let is_full = clients.table.count() + at_sentinel + self.links.count() > links_max;
-        if is_full || self.stopping.draining.is_some() {
+        if is_full || self.stopping.has_shut_clients() {
             clients.table.turn_away(link, stats);
         } else {
+            if let Some(wind_down) = &self.stopping.wind_down {
+                clients.table.change(link, |client| wind_down.include(&mut client.jobs));
+            }
             clients.accounts.unauthenticated.expect_login(now, link, &mut clients.table);
         }
         self.forget_closed();
@@ -446,10 +449,17 @@ impl Node {
         }
         table.begin_run(link);
         let (limits, client) = (*table.limits(), table.current());
-        if let Input::Bytes(bytes) = input {
-            (client.client_info.heard, client.client_info.last_read) = (now.mono, bytes.len());
-            client.client_info.received += bytes.len() as u64;
-            self.monitoring.stats.traffic.on_received(bytes.len());
+        match input {
+            // This client only waits for its connection to be closed.
+            Input::Bytes(_) | Input::Resume if client.jobs.is_held => return table.end_run(now),
+            Input::Bytes(bytes) => {
+                (client.client_info.heard, client.client_info.last_read) = (now.mono, bytes.len());
+                client.client_info.received += bytes.len() as u64;
+                client.connection.on_bytes(now.mono, bytes.len());
+                self.monitoring.stats.traffic.on_received(bytes.len());
+            }
+            Input::Resume => client.connection.replies.pipeline.on_resume(now.mono),
+            Input::Eof | Input::Shutdown => {}
         }
         let was_undecided = client.connection.is_undecided();
         let mut workspace = std::mem::take(&mut self.clients.workspace);
@@ -504,13 +514,6 @@ impl Node {
                         || self.strong.sessions.is_exporting(link)
                         || self.may_pass_others(link)))
         })
-    }
-
-    /// Tells all client connections that the node is shutting down. Clients still get replies to the requests that they
-    /// have sent.
-    pub(crate) fn shut_clients(&mut self, now: Now) {
-        let links: Vec<LinkId> = self.clients.table.iter().map(|(link, _)| link).collect();
-        links.into_iter().for_each(|link| self.run_client(now, link, Input::Shutdown));
     }
 
     /// Removes the state of a closed client link from all components.
@@ -591,7 +594,7 @@ impl Node {
     pub(crate) fn run_kills(&mut self, now: Now) {
         let Self { clients, members, peers, shards, stopping, .. } = self;
         let parts = &mut cluster_kill::Parts { members, peers, shards: shards.as_deref_mut() };
-        clients.kills.run((now.mono, stopping.draining.is_some()), parts, &mut clients.table);
+        clients.kills.run((now.mono, stopping.has_shut_clients()), parts, &mut clients.table);
         self.forget_closed();
     }
 
@@ -635,7 +638,7 @@ impl Node {
     /// Answers the requests that wait for other members or for a time, such as WAIT, if they are complete.
     #[inline]
     pub(crate) fn run_waiting_requests(&mut self, now: Now) {
-        let (is_synced, is_stopping) = (self.settings().synced, self.stopping.draining.is_some());
+        let (is_synced, is_stopping) = (self.settings().synced, self.stopping.has_shut_clients());
         let Self { clients, members, peers, replica, group_commit: log, strong, .. } = self;
         let Clients { waits, locates, named, sleeps, client_pause, table, .. } = clients;
         if !waits.is_empty() {

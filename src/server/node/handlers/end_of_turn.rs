@@ -207,6 +207,7 @@ impl Node {
         self.clients.close_idle(now, self.setup.settings.idle_seconds, is_full, monitors);
         self.forget_closed();
         self.clients.pauses.look(now, is_full, &mut self.clients.table);
+        self.maybe_end_wind_down(now);
         if self.stopping.draining.is_some_and(|until| until <= now.mono) {
             self.stopping.overdue = true;
         }
@@ -224,6 +225,7 @@ impl Node {
         self.clients.note_timers(&mut due);
         due.maybe(self.clients.idle_check.next_timer(self.settings().idle_seconds));
         due.maybe(self.stopping.draining.filter(|_| !self.stopping.overdue));
+        due.maybe(self.stopping.wind_down.map(|wind_down| wind_down.next_timer()));
         due.maybe(self.strong.next_timer());
         due.maybe(self.dumps.as_ref().and_then(|_| self.next_dump_timer()));
         due.maybe(self.shards.as_ref().and_then(|shards| shards.next_timer()));

@@ -148,7 +148,7 @@ impl Node {
     fn local_status(&self, now: Now) -> LocalStatus {
         let (raft, me, in_reach) = (self.raft(), self.members.me(), self.peers.in_reach());
         let is_fit = self.peers.service == Service::Full
-            && self.stopping.draining.is_none()
+            && !self.stopping.has_shut_clients()
             && self.clients.accounts.admission.serves();
         let serves = |id: &NodeId| if *id == me { is_fit } else { in_reach.contains(*id) };
         let leader = raft.leader().filter(|id| raft.is_serving() && serves(id));

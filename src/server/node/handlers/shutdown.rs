@@ -17,8 +17,15 @@
 use crate::Node;
 use base::{
     probe::{Mutant, planted},
-    time::Now,
+    time::{Millis, Now},
 };
+use clients::{connections::Input, wind_down::WindDown};
+use driver::LinkId;
+use strong::Unblock;
+
+/// The time for draining, divided by this number, is the length of the wind-down: one second by default. That is enough
+/// for a worker that starts a process for each job, and connects from there to record it.
+const WIND_DOWN_SHARE: u64 = 5;
 
 impl Node {
     /// Whether a client has sent SHUTDOWN, or this node was removed from the cluster. The driver then calls
@@ -28,8 +35,9 @@ impl Node {
         self.stopping.stops
     }
 
-    /// Starts a graceful shutdown. The node accepts no new requests, answers those in progress, and sends its connected
-    /// peers what they lack. This is called *draining*. The driver exits once [`Node::is_drained`] returns true.
+    /// Starts a graceful shutdown. If some clients are workers, the node first [winds them down](clients::wind_down).
+    /// Then it accepts no new requests, answers those in progress, and sends its connected peers what they lack. All
+    /// this is called *draining*. The driver exits once [`Node::is_drained`] returns true.
     pub fn handle_shutdown(&mut self, now: Now) {
         let now = self.wall_clock.read(now);
 
@@ -53,8 +61,46 @@ impl Node {
         // `write_all` writes nothing itself: it turns the delay off, so that the next start finds the latest index.
         self.strong.replicator.disk.write_all();
 
-        // Accept no more requests.
-        self.shut_clients(now);
+        // Hand out no more jobs. If no client may have one, accept no more requests at once.
+        let (links, span) = (self.client_links(), Millis(drain.0 / WIND_DOWN_SHARE));
+        let table = &mut self.clients.table;
+        match WindDown::begin(now.mono, span, &links, table, &self.strong) {
+            Some((wind_down, pops)) => {
+                self.stopping.wind_down = Some(wind_down);
+                for link in pops {
+                    self.strong.end_block(link, Unblock::Withdrawn, &self.tables);
+                }
+            }
+            None => self.shut_clients(now),
+        }
+    }
+
+    /// Whether the node accepts connections. It does until a shutdown has wound its clients down, because a worker may
+    /// need a new connection to record its job. The driver then closes its listeners.
+    #[must_use]
+    pub const fn accepts_connections(&self) -> bool {
+        !self.stopping.has_shut_clients()
+    }
+
+    /// Ends the wind-down of a shutdown, if the workers have had their time.
+    pub(crate) fn maybe_end_wind_down(&mut self, now: Now) {
+        if let Some(wind_down) = &mut self.stopping.wind_down
+            && wind_down.poll_ended(now.mono, &self.clients.table)
+        {
+            self.shut_clients(now);
+        }
+    }
+
+    /// Makes all connections accept no more requests. Clients still get replies to the requests that have started.
+    fn shut_clients(&mut self, now: Now) {
+        self.stopping.wind_down = None;
+        for link in self.client_links() {
+            self.run_client(now, link, Input::Shutdown);
+        }
+    }
+
+    fn client_links(&self) -> Vec<LinkId> {
+        self.clients.table.iter().map(|(link, _)| link).collect()
     }
 
     /// After [`Node::handle_shutdown`]: whether the driver may exit now.
@@ -72,7 +118,7 @@ impl Node {
     /// Whether a shutdown has finished draining, or has run out of time for it. Returns false if no shutdown has begun.
     pub(crate) fn owes_nothing(&self) -> bool {
         // `draining` is the deadline of the shutdown, and `overdue` says that it has passed.
-        if self.stopping.draining.is_none() {
+        if !self.stopping.has_shut_clients() {
             return false;
         }
         if self.stopping.overdue {

@@ -9,7 +9,7 @@
 //! - The *history* is the replaced log files and checkpoints, which the node keeps for a while.
 //! - The *archive* is an optional copy of the log and the checkpoints, on another disk or in S3.
 
-use super::Reactor;
+use super::{Phase, Reactor};
 use crate::{process::memory, startup::recovery::NodeError};
 use base::time::{Millis, Now};
 use node::Measured;
@@ -123,7 +123,7 @@ impl Reactor {
     /// A standby is a cluster that follows another cluster. The feeder is the thread that copies the other cluster's
     /// writes to it, and runs only on the standby's leader.
     pub(super) fn update_feeder(&mut self, now: Now) {
-        let is_shutting_down = self.listeners.is_none();
+        let is_shutting_down = self.phase == Phase::Draining;
         if is_shutting_down {
             // Dropping the feeder closes its connections and tells its thread to end.
             self.feeder = None;

@@ -2,8 +2,9 @@
 //!
 //! The [`Reactor`] is the event loop that does the I/O for a [`Node`](node::Node). A graceful shutdown has three steps:
 //!
-//! 1. [`Reactor::begin_shutdown`] closes the listeners, and tells the node to take no new requests. It is caused by
-//!    SIGTERM, SIGINT, the command SHUTDOWN, the node's removal from its cluster, or [`Stopper::stop`].
+//! 1. [`Reactor::begin_shutdown`] tells the node to stop. It is caused by SIGTERM, SIGINT, the command SHUTDOWN, the
+//!    node's removal from its cluster, or [`Stopper::stop`]. The listeners are closed when the node takes no new
+//!    requests, which is at once unless it has just handed out jobs.
 //! 2. The loop goes on until clients and other nodes have received what they are waiting for. This is called
 //!    *draining*, and [`Reactor::has_ended`] says when it is over. A second SIGTERM or SIGINT cuts it short.
 //! 3. [`Reactor::close`] closes the log and waits for the threads that write files.
@@ -86,15 +87,21 @@ impl Reactor {
         }
         self.phase = Phase::Draining;
 
-        // Close the listeners, so that new clients are refused at once and can try another node.
-        self.listeners = None;
-
         // Check whether somebody has deleted files of the data directory. If so, the node writes them again from
         // memory, and this is its last chance to do that.
         if let Some(disk) = &self.disk {
             disk.check_files(&mut self.node, now);
         }
         self.node.handle_shutdown(now);
+        self.maybe_close_listeners();
+    }
+
+    /// Closes the listeners once the node accepts no connections, so that new clients are refused at once and can try
+    /// another node.
+    pub(super) fn maybe_close_listeners(&mut self) {
+        if !self.node.accepts_connections() {
+            self.listeners = None;
+        }
     }
 
     /// Whether the event loop should end. The loop asks this after each iteration.

@@ -6,6 +6,7 @@ use data::command::op::Answer;
 use super::insist;
 use crate::{
     chance::Chance,
+    dialect::is_refusal,
     event_sim::{
         World,
         shards::{connection::Connection, setup::Setup},
@@ -130,7 +131,7 @@ impl Key {
     ) -> Result<(), Failure> {
         let is_reliable = !self.unreliable.contains(&node);
         let read = match (written, answer) {
-            (Some(_), Some(Answer::Error(error))) if error.starts_with("NOREPLICAS") => {
+            (Some(_), Some(Answer::Error(error))) if is_refusal(&error) => {
                 return Ok(());
             }
             (Some(_), Some(Answer::Ok)) if is_reliable => {

@@ -44,7 +44,7 @@ fn an_overdue_write_is_in_doubt_only_if_it_was_sent() {
             let lua = &mut lua::Engine::new(&replicator.log.limits);
             sessions.advance(turn, &replicator.log, lua);
         });
-        let (.., outcome) = sessions.poll_finished().unwrap();
+        let outcome = sessions.poll_finished().unwrap().outcome;
         assert_eq!(outcome, Outcome::Failed { end: 1, is_in_doubt: is_sent });
     }
 }

@@ -290,7 +290,9 @@ impl Cluster {
             engine.replicator.poll_write(None, usize::MAX, u64::MAX, disk);
             *written_at = self.now.mono + Millis(1 + self.sync_time);
         }
-        while let Some((client, _, replies, outcome)) = engine.sessions.poll_finished() {
+        while let Some(strong::Finished { client, replies, outcome, .. }) =
+            engine.sessions.poll_finished()
+        {
             self.replies.entry((at, client)).or_default().push_str(&match outcome {
                 Outcome::Answered => text_of(replies),
                 Outcome::Failed { is_in_doubt: true, .. } => "in doubt ".to_owned(),

@@ -433,6 +433,7 @@ fn detect_reader(connection: &mut Connection, step: &Step<'_>, is_array: bool, l
             if is_array {
                 // A client that has sent a complete array gets RESP from now on, even for lines.
                 connection.dialect = Dialect::Resp;
+                connection.replies.pipeline.is_of_library = !connection.is_tool();
                 is_end_of_pipe = is_last_echo(*args);
             }
             *style

@@ -43,6 +43,7 @@ use base::{
     probe::{Mutant, planted},
     proto::{Dialect, Progress, Stored, Style, reply::ReplyWriter},
     record::Db,
+    time::Instant,
 };
 use data::{acl::Login, tx::Excerpt};
 use dropping::Dropping;
@@ -64,7 +65,6 @@ pub use reply_mode::ReplyMode;
 pub use session::select_number;
 pub use strong::{After, Submission, Ticket};
 
-mod cluster_down;
 mod done;
 mod dropping;
 mod finishing;
@@ -75,6 +75,7 @@ mod last;
 mod listening;
 mod multi;
 mod notes;
+mod pipeline;
 pub mod push;
 mod refusal;
 mod replies;
@@ -537,14 +538,11 @@ impl Connection {
         }
     }
 
-    /// Returns a CLUSTERDOWN error to send instead of `reply`, or `None` if `reply` is to be sent as it is.
-    ///
-    /// A request that had no effect, because the cluster could not serve it in time, normally gets the error
-    /// NOREPLICAS. The node also has a port that emulates Redis Cluster, whose clients don't know that error but retry
-    /// after CLUSTERDOWN. So the error is renamed for the clients of that port (`speaks_cluster`).
+    /// Tells the connection that `size` bytes have arrived, before they are fed to it. They may begin a new pipeline.
     #[inline]
-    pub fn renamed_refusal(&self, reply: &[u8], style: Style) -> Option<Vec<u8>> {
-        cluster_down::as_cluster_down(reply, style).filter(|_| self.speaks_cluster())
+    pub fn on_bytes(&mut self, now: Instant, size: usize) {
+        let is_idle = self.tail.is_empty() && self.replies.is_empty();
+        self.replies.pipeline.on_bytes(now, size, is_idle);
     }
 
     /// Whether replies are held back because it is not known yet how to encode them.

@@ -11,7 +11,7 @@ use super::{
 };
 use base::{
     probe::{Mutant, planted},
-    proto::{Args, Dialect, Style, resp},
+    proto::{Args, Dialect, Style, TOOL_NAME, resp},
     record::Db,
 };
 use data::{
@@ -31,6 +31,17 @@ impl Connection {
     /// Returns the name that CLIENT SETNAME has set.
     pub fn name(&self) -> &[u8] {
         &self.name
+    }
+
+    /// Sets the name of the client's library.
+    pub fn set_library_name(&mut self, name: &[u8]) {
+        self.library[0] = name.into();
+        self.replies.pipeline.is_of_library = self.dialect == Dialect::Resp && !self.is_tool();
+    }
+
+    /// Whether the client is one of quorate's own tools, such as `quorate cli`.
+    pub fn is_tool(&self) -> bool {
+        *self.library[0] == *TOOL_NAME.as_bytes()
     }
 
     /// Returns the name and the version of the client's library.
@@ -76,7 +87,8 @@ impl Connection {
 
     /// Marks this as a connection to the cluster port, for its whole lifetime.
     pub fn speak_cluster(&mut self) {
-        (self.replies.speaks_cluster, self.strong.context.extent) = (true, Extent::Shard);
+        self.replies.pipeline.speaks_cluster = true;
+        self.strong.context.extent = Extent::Shard;
     }
 
     /// Makes the commands on whole databases, such as FOLLOW, act on this node's shard alone.
@@ -85,7 +97,7 @@ impl Connection {
     }
 
     pub const fn speaks_cluster(&self) -> bool {
-        self.replies.speaks_cluster
+        self.replies.pipeline.speaks_cluster
     }
 
     /// Ends READONLY on the cluster port, because the client may take this node for a master. Some clients send

@@ -46,6 +46,8 @@ mod work;
 pub(super) fn execute(call: &mut Call<'_>, request: Request<'_>) -> bool {
     let Request { called, args, .. } = request;
     let connection = call.connection();
+    // The requests of a pipeline run side by side here, so some may be refused while others write.
+    connection.replies.pipeline.on_possible_write();
     // Commands about a whole database, such as SCAN, have their functions in `keyspace`. Others get `None` here.
     let keyspace_function = keyspace::function(called);
 
@@ -89,5 +91,6 @@ pub(super) fn execute(call: &mut Call<'_>, request: Request<'_>) -> bool {
 /// Executes or starts the requests that a client has queued since MULTI. The command EXEC calls this. The result says
 /// whether the reply is written already, or will be supplied later.
 pub(super) fn exec(call: &mut Call<'_>, queued: &Stored, reply: &mut ReplyWriter<'_>) -> Done {
+    call.connection().replies.pipeline.on_possible_write();
     operations::start(call, Work::Transaction(queued), reply)
 }

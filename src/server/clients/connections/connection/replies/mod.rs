@@ -34,8 +34,8 @@
 //!   until the reply may be sent. It is then called *ended*, and the node collects it.
 //! - The *audit trail* learns its outcome. That is a log with one line for each request of certain commands. A request
 //!   is entered in `trail` before it runs, and is logged and removed when its reply is known.
-//! - One error is renamed. NOREPLICAS says that the cluster could not serve a request, which had no effect. Clients of
-//!   Redis Cluster don't know that error, so they get CLUSTERDOWN instead, after which they retry.
+//! - One error may be renamed. NOREPLICAS says that the cluster could not serve a request, which had no effect. Client
+//!   libraries don't know that error, so they get one after which they try again (`pipeline.rs`).
 //!
 //! The buffers are of the type [`OutBuf`]. Its `pending` returns the bytes that are not consumed yet, and its `tail`
 //! the vector to append to. `planted(..)` is always false in the product; tests use it to switch on a deliberate bug.
@@ -43,11 +43,11 @@
 use std::{collections::VecDeque, mem};
 
 use super::{
-    cluster_down::rename_refusal,
     done::Done,
     gate::{Gate, Wait},
     hold::{Hold, Reader, begin_frame, drop_frame, end_frame},
     notes::Notes,
+    pipeline::Pipeline,
     spliced::Spliced,
 };
 use crate::audit::Trail;
@@ -135,8 +135,8 @@ pub struct Replies {
     // Settings.
     /// A reply of more bytes than this is replaced by an error. The parser copies it from [`Limits::reply_size_max`].
     pub(super) size_max: usize,
-    /// Whether the client uses the port that emulates Redis Cluster, so that NOREPLICAS is renamed for it.
-    pub(super) speaks_cluster: bool,
+    /// Decides under which code the client gets a NOREPLICAS error.
+    pub pipeline: Pipeline,
 }
 
 /// The outcome of a request, as [`Replies::remember`] needs it.
@@ -247,9 +247,9 @@ impl Replies {
             "a deferred reply is written later"
         );
 
-        // Turn NOREPLICAS into CLUSTERDOWN for a client of Redis Cluster.
-        if failed.is_some() && self.speaks_cluster {
-            rename_refusal(out, before, style);
+        // Rename NOREPLICAS for a client library.
+        if failed.is_some() {
+            self.pipeline.rename_refusal(out, before, style, !self.places.is_empty());
         }
 
         // `begin_frame` has left room for the header. Fill it in, now that the size is final. A deferred reply has no
@@ -397,10 +397,8 @@ impl Replies {
             self.trail.on_supplied(ticket, encoded, style);
         }
 
-        // Turn NOREPLICAS into CLUSTERDOWN for a client of Redis Cluster, and then complete the frame.
-        if self.speaks_cluster {
-            rename_refusal(out, before, style);
-        }
+        // Rename NOREPLICAS for a client library, and then complete the frame.
+        self.pipeline.rename_refusal(out, before, style, index > 0);
         if is_framed {
             let size = out.len() - before;
             end_frame(out, size, style);
