@@ -152,10 +152,15 @@ class Cluster:
             node.flags += ["--secret-file", secret]
         return authority
 
-    def start(self) -> None:
+    def introduce(self) -> None:
+        """Gives each node its own name and those of its peers."""
         peers = ",".join(node.name for node in self.nodes)
         for node in self.nodes:
             node.flags += ["--peers", peers, "--advertise", node.name]
+
+    def start(self) -> None:
+        self.introduce()
+        for node in self.nodes:
             node.start()
         self.wait_until_serving()
 

@@ -65,9 +65,9 @@ def build_go(place: Path) -> Path:
     return place / "program"
 
 
-def python() -> Path:
-    """Returns a Python interpreter that has the packages of `requirements.txt`."""
-    folder, pins = INSTALLED / "python", HERE / "requirements.txt"
+def python(name: str = "python", pins: Path = HERE / "requirements.txt") -> Path:
+    """Returns a Python interpreter that has the packages of a file of requirements. Each file needs its own name."""
+    folder = INSTALLED / name
     if not is_current(folder, pins):
         print(f"installing packages with pip into {folder}", file=sys.stderr)
         install(sys.executable, "-m", "venv", folder)

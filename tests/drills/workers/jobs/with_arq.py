@@ -1,0 +1,23 @@
+"""A job for arq. Run as a program, this file is its producer."""
+
+import asyncio
+
+from arq.connections import ArqRedis, RedisSettings
+from journal import URL, await_start, note, produce
+
+
+async def work(_context: object, job: str) -> None:
+    note("done", job)
+
+
+class Worker:
+    functions = [work]
+    redis_settings = RedisSettings.from_dsn(URL)
+
+
+if __name__ == "__main__":
+    with asyncio.Runner() as runner:
+        queue = ArqRedis.from_url(URL)
+        produce(lambda job: runner.run(queue.enqueue_job("work", job)))
+else:
+    await_start()
