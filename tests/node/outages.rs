@@ -37,6 +37,8 @@ fn a_library_gets_loading_and_is_served_again_after_the_outage() {
         ("MULTI\nINCR a\nINCR b\nEXEC", "+OK +QUEUED +QUEUED -LOADING"),
         ("MULTI\nINCR a\nINFO\nEXEC", "+OK +QUEUED +QUEUED -LOADING"),
         ("INCR a\nBRPOP jobs 1\nSCAN 0\nINCR b", "-LOADING -LOADING -LOADING -LOADING"),
+        ("GET a\nCONFIG SET timeout 100", "-LOADING -LOADING"),
+        ("CONFIG SET timeout 100\nGET a", "+OK -NOREPLICAS"),
         ("PING", "+PONG"),
     ];
     let mut three = cut_off();
@@ -155,6 +157,31 @@ fn a_client_that_repeats_a_long_pipeline_without_a_pause_is_served_in_the_end() 
         if !replies.is_empty() {
             three.cluster.heal();
             three.cluster.send(client, &arrays(&long));
+        }
+    }
+}
+
+#[test]
+fn the_bookkeeping_of_a_worker_ends_with_a_close_and_other_writes_stay_in_doubt() {
+    let rows = [
+        ("MULTI\nZREM unacked_index tag\nHDEL unacked tag\nEXEC", None),
+        ("HSET rq:worker:one last_heartbeat 1\nEXPIRE rq:worker:one 480", None),
+        ("MULTI\nHDEL unacked tag\nRPUSH celery task\nEXEC", Some("+QUEUED -INDOUBT")),
+        ("HDEL unacked tag\nINCR a", Some("-INDOUBT -INDOUBT")),
+        ("SET a 1", Some("-INDOUBT")),
+        ("EVAL redis.call('hdel',KEYS[1],'tag') 1 unacked", Some("-INDOUBT")),
+    ];
+    for node in [0, 1] {
+        let mut three = Three::new();
+        assert_eq!(three.ask(node, "HSET unacked tag task"), ":1");
+        three.isolate(node);
+        let clients = rows.map(|(requests, _)| three.library(node, requests));
+        three.cluster.advance(Millis(3000));
+        for (client, (requests, end)) in clients.into_iter().zip(rows) {
+            let replies = codes(&mut three, client, 0);
+            assert_eq!(three.cluster.is_closed(client), end.is_none(), "{requests}");
+            assert_eq!(replies.contains("INDOUBT"), end.is_some(), "{requests}");
+            assert!(replies.ends_with(end.unwrap_or_default()), "{requests}: {replies}");
         }
     }
 }

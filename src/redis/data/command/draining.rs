@@ -11,10 +11,10 @@ const MOVES: [&str; 5] = ["blmove", "brpoplpush", "lmove", "rpoplpush", "smove"]
 /// A longer key is not compared with the patterns.
 const KEY_SIZE_MAX: usize = 1024;
 
-/// The writes with which workers register, and record the jobs that they have taken: commands, and patterns for their
-/// key. Only the key tells them from the writes of producers. Each library adds a job with a transaction or script that
-/// also needs a write which is not listed, or with such a write alone.
-const BOOKKEEPING: [(&[&str], &[&str]); 14] = [
+/// The writes with which workers register, and record the jobs that they have taken. Only the key tells them from the
+/// writes of producers. Each library adds a job with a transaction or script that also needs a write which is not
+/// listed, or with such a write alone.
+const BOOKKEEPING: WritesByKey = WritesByKey(&[
     // BullMQ. Its other scripts for workers begin with a move or a removal.
     (&["set"], &["*:*:*:lock", "*:*:stalled-check"]),
     (&["hset"], &["bull:*", "{bull}:*"]),
@@ -33,7 +33,21 @@ const BOOKKEEPING: [(&[&str], &[&str]); 14] = [
     // Sidekiq, which would otherwise lose a job that has failed.
     (&["zadd"], &["dead", "retry"]),
     (&["incrby"], &["stat:failed*", "stat:processed*"]),
-];
+]);
+
+/// A set of writes. Each row has commands, and patterns for their key.
+pub(super) struct WritesByKey(
+    pub(super) &'static [(&'static [&'static str], &'static [&'static str])],
+);
+
+impl WritesByKey {
+    pub(super) fn has(&self, called: &Spec, args: Args<'_>) -> bool {
+        let rows = self.0.iter().filter(|(commands, _)| commands.contains(&called.name));
+        let mut patterns = rows.flat_map(|(_, patterns)| *patterns);
+        let is_listed = |key| patterns.any(|pattern| glob::matches(pattern.as_bytes(), key));
+        args.get(1).filter(|key| key.len() <= KEY_SIZE_MAX).is_some_and(is_listed)
+    }
+}
 
 /// Whether a command is refused in a strong database, while those that add data get the error `shortage`.
 #[must_use]
@@ -51,9 +65,5 @@ pub(crate) fn is_of_memory(shortage: &str) -> bool {
 }
 
 fn is_for_workers(called: &Spec, args: Args<'_>) -> bool {
-    let rows = BOOKKEEPING.iter().filter(|(commands, _)| commands.contains(&called.name));
-    let mut patterns = rows.flat_map(|(_, patterns)| *patterns);
-    let is_listed = |key| patterns.any(|pattern| glob::matches(pattern.as_bytes(), key));
-    MOVES.contains(&called.name)
-        || args.get(1).filter(|key| key.len() <= KEY_SIZE_MAX).is_some_and(is_listed)
+    MOVES.contains(&called.name) || BOOKKEEPING.has(called, args)
 }

@@ -9,6 +9,7 @@ pub mod abridged;
 pub mod client_memory;
 pub mod draining;
 pub mod eviction;
+pub mod repeatable;
 
 pub mod glob;
 pub mod help;

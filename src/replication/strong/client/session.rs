@@ -754,7 +754,7 @@ impl Batch {
     }
 
     /// Whether the batch is a blocking command that takes elements, such as BRPOP.
-    pub fn is_blocking_pop(&self) -> bool {
+    pub(super) fn is_blocking_pop(&self) -> bool {
         self.blocks && self.requests.called(0).pops
     }
 

@@ -20,7 +20,7 @@ use clients::{
     refusal::Refusal,
 };
 use data::{
-    command::{Spec, abridged::Abridged, op::Answer, spec::Run},
+    command::{Spec, abridged::Abridged, op::Answer, repeatable::is_harmless_to_repeat, spec::Run},
     store::strong::Watch,
     tx::{self, Apart, Replies, Watched},
 };
@@ -131,26 +131,40 @@ fn stop_pipeline(link: LinkId, closes: bool, strong: &mut Engine, table: &mut Co
 /// Tells the connection whether its pipeline may write, given `replies`, some of which are errors. Returns whether the
 /// connection must be closed instead of getting them.
 ///
-/// A blocking pop that is in doubt ends with a close, which workers outlive, unlike INDOUBT. Sending it again does no
-/// harm, as long as no other write of the pipeline takes effect.
+/// Writes that are in doubt end with a close, which workers outlive, if the whole pipeline is harmless to repeat.
 #[cold]
 fn judge_errors(connection: &mut Connection, finished: &Finished<'_>, replies: &Replies) -> bool {
     let (batch, pipeline) = (finished.batch, &mut connection.replies.pipeline);
     if finished.has_unstoppable_write(replies.len()) {
         pipeline.on_possible_write();
     }
-    let is_pop_in_doubt = batch.is_blocking_pop() && error_of(batch, replies, 0) == Some("INDOUBT");
-    if is_pop_in_doubt && pipeline.may_be_repeated(batch.requests.context.style) {
-        return true;
+
+    // Look for writes that have run or may still do so.
+    let mut has_harmless_doubt = false;
+    for at in (0..replies.len()).filter(|at| batch.requests.may_write(batch.first + at)) {
+        match error_of(batch, replies, at) {
+            Some("NOREPLICAS") if !is_from_script(batch, replies, at) => {}
+            Some("INDOUBT") if is_harmless(batch, batch.first + at) => has_harmless_doubt = true,
+            Some(_) | None => pipeline.on_possible_write(),
+        }
     }
 
-    let is_refused = |at| {
-        error_of(batch, replies, at) == Some("NOREPLICAS") && !is_from_script(batch, replies, at)
-    };
-    if (0..replies.len()).any(|at| batch.requests.may_write(batch.first + at) && !is_refused(at)) {
+    let closes = has_harmless_doubt && pipeline.may_be_repeated(batch.requests.context.style);
+    if has_harmless_doubt {
         pipeline.on_possible_write();
     }
-    false
+    closes
+}
+
+/// Whether it does no harm to repeat the request with the index `at`, which may be a transaction.
+fn is_harmless(batch: &Batch, at: usize) -> bool {
+    let requests = &batch.requests;
+    if requests.called(at).name != "exec" {
+        return is_harmless_to_repeat(requests.called(at), requests.args(at));
+    }
+    // A server command, such as CLIENT KILL, does not count as a write, but may have an effect.
+    let is_harmless = |args| Spec::of(args).is_ok_and(|it| is_harmless_to_repeat(it, args));
+    batch.after == After::Nothing && requests.commands(at).all(is_harmless)
 }
 
 /// Passes the replies to the audited requests of a batch to the audit trail. `flush` is set if the batch is a FLUSHALL

@@ -268,6 +268,11 @@ fn run_server_command(call: &mut Call<'_>, request: Request<'_>, row: Row) -> bo
         return true;
     }
 
+    // A command that changes users, settings or members must not be repeated any more than a write.
+    if request.called.is_audited {
+        call.connection().replies.pipeline.on_possible_write();
+    }
+
     if let Some(refusal) = access::refusal(call)
         && !row.is(table::SETUP)
     {

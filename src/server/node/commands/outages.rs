@@ -16,7 +16,7 @@ const REST_OF_PIPELINE: &str =
 #[cold]
 pub(super) fn refuse_rest_of_pipeline(call: &mut Call<'_>, request: Request<'_>) -> bool {
     let reads_keys = !request.called.keys.is_empty() && request.called.name != "watch";
-    if reads_keys && !call.connection().multi.is_open() {
+    if (reads_keys || request.called.is_audited) && !call.connection().multi.is_open() {
         call.connection().begin_reply();
         call.fail(request, REST_OF_PIPELINE);
         return true;
