@@ -279,7 +279,7 @@ fn put(record: &Record<'_>, commands: &mut Commands<'_>) -> Option<()> {
     if !collection.elements.is_empty() {
         collection.elements.iter().for_each(|element| edit.push(&[element]));
         let before = Collection { elements: Sequence::default(), ..collection };
-        Edited { key, before, steps: edit.steps(), expiry: [None, expires_at_ms] }
+        Edited { key, before, steps: edit.steps(), expiry: [None, expires_at_ms], is_moved: false }
             .write(commands, &Meter::unlimited());
     }
     Some(())

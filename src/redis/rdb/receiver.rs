@@ -101,14 +101,14 @@ impl Receiver {
         self.release >= [7, 2, 0]
     }
 
-    /// Whether a listpack has one more byte after an item of 16,383, 2,097,151 or 268,435,455 bytes. No server reads
-    /// both forms, so one of an unknown release gets the later form.
+    /// Whether a listpack has one more byte after an item of 16,383, 2,097,151 or 268,435,455 bytes. A few releases
+    /// have left it out, and they read only that form. A receiver of an unknown release gets the usual one.
     pub(super) fn pads_listpacks(self) -> bool {
-        let unpadded_since = match self.dialect {
-            Dialect::Redis => [8, 8, 0],
-            Dialect::Valkey => [9, 1, 0],
+        let omits_padding = match self.dialect {
+            Dialect::Redis => matches!(self.release, [8, 8, 0..=4] | [8, 10, 0..=3]),
+            Dialect::Valkey => matches!(self.release, [8, 0, 8] | [9, 1, 0..=2]),
         };
-        self.is_exact && self.release < unpadded_since
+        !(self.is_exact && omits_padding)
     }
 
     const fn since(dialect: Dialect, release: Release) -> Self {
@@ -164,6 +164,17 @@ mod tests {
         for text in ["", "Redis", "Redis 7", "Redis x.1", "Redis 70000.1", "KeyDB 6.3.4"] {
             assert_eq!(Receiver::parse(text.as_bytes()), None, "{text}");
         }
+    }
+
+    #[test]
+    fn only_the_releases_that_need_it_get_listpacks_without_padding() {
+        for text in ["Redis 8.8", "Redis 8.8.4", "Redis 8.10.3", "Valkey 8.0.8", "Valkey 9.1.2"] {
+            assert!(!named(text).pads_listpacks(), "{text}");
+        }
+        for text in ["Redis 8.6.9", "Redis 8.8.5", "Redis 8.10.4", "Redis 8.12", "Valkey 9.1.3"] {
+            assert!(named(text).pads_listpacks(), "{text}");
+        }
+        assert!(Receiver::RECENT_REDIS.pads_listpacks() && Receiver::ANY_VALKEY.pads_listpacks());
     }
 
     #[test]

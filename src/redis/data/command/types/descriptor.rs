@@ -34,6 +34,8 @@ pub(super) struct PendingEdit<'a> {
     pub(super) before: Collection<'a>,
     pub(super) steps: Steps<'a>,
     pub(super) diff: Diff<'a>,
+    /// Whether a slot move delivers the edit.
+    pub(super) is_moved: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

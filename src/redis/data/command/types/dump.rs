@@ -91,7 +91,10 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
     let ms = number(args, 2)?;
     let ms = u64::try_from(ms).map_err(|_| Fixed("ERR Invalid TTL value, must be >= 0"))?;
     let since_ms = if options.is_absolute { 0 } else { tx.options.wall_ms };
-    let end = (ms > 0).then(|| since_ms.saturating_add(ms).min(i64::MAX as u64));
+    let end = (ms > 0).then(|| since_ms.saturating_add(ms));
+    if end.is_some_and(|end| i64::try_from(end).is_err()) {
+        return Err(CommandError::ExpireTime { name: "restore" });
+    }
     let built = match load(tx, word(args, 3))? {
         Value::String(string) => Err(string),
         value => {

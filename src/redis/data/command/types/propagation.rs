@@ -35,6 +35,8 @@ pub(crate) struct Edited<'a> {
     pub(crate) steps: Steps<'a>,
     /// The key's expiry time before and after the edit.
     pub(crate) expiry: [Option<u64>; 2],
+    /// Whether a slot move delivers the edit, so that the collection may be incomplete.
+    pub(crate) is_moved: bool,
 }
 
 /// Appends the note with the commands that `write` writes to a log entry.
@@ -54,12 +56,17 @@ pub(crate) fn encode_note(changes: &mut Vec<u8>, write: impl FnOnce(&mut Command
 impl Edited<'_> {
     /// Writes the commands. They are incomplete if `meter` is exceeded, so the request must then be undone.
     pub(crate) fn write(self, commands: &mut Commands<'_>, meter: &Meter) {
-        let Self { key, before, steps, expiry: [mut old_expiry, expiry] } = self;
+        let Self { key, before, steps, expiry: [mut old_expiry, expiry], is_moved } = self;
         if before.elements.is_empty() {
             old_expiry = None;
         }
-        let edit =
-            PendingEdit { key, before, steps, diff: Diff::new(steps, before.elements.len()) };
+        let edit = PendingEdit {
+            key,
+            before,
+            steps,
+            diff: Diff::new(steps, before.elements.len()),
+            is_moved,
+        };
         if !steps.0.is_empty()
             && (descriptor(before.head.kind).propagate)(&edit, commands)
                 == Propagation::NeedsRestore

@@ -394,7 +394,7 @@ impl Tx<'_> {
         let (db, base, version) = (self.db, Base::of(held.stamp.0), self.next_version()?);
         self.outcome.work.bytes += steps.0.len();
         if self.options.propagates {
-            self.log_commands(key, steps, [held.stamp.1, expires_at_ms]);
+            self.log_commands(key, steps, [held.stamp.1, expires_at_ms], !is_own);
         }
         Change::Edit { db, version, key: key.bytes, base, expires_at_ms, steps }
             .encode_inlined(self.changes);
@@ -432,11 +432,17 @@ impl Tx<'_> {
 
     /// Logs the commands that a Redis replica gets for an edit that is not applied yet.
     #[inline(never)]
-    fn log_commands(&mut self, key: Key<'_>, steps: Steps<'_>, expiry: [Option<u64>; 2]) {
+    fn log_commands(
+        &mut self,
+        key: Key<'_>,
+        steps: Steps<'_>,
+        expiry: [Option<u64>; 2],
+        is_moved: bool,
+    ) {
         let (reader, start) = (&Reader::default(), self.changes.len());
         let held = self.tables.keys.read(self.db, key, reader);
         if let Some(before) = held.and_then(|held| held.collection) {
-            let edited = Edited { key: key.bytes, before, steps, expiry };
+            let edited = Edited { key: key.bytes, before, steps, expiry, is_moved };
             encode_note(self.changes, |commands| edited.write(commands, &self.meter));
         }
         self.outcome.work.bytes += self.changes.len() - start;

@@ -1,7 +1,7 @@
 //! The descriptor of streams.
 
 use super::{Whole, WholeConsumer, WholeEntry, WholeGroup, WholePending};
-use crate::command::types::descriptor::Descriptor;
+use crate::command::types::descriptor::{Descriptor, Propagation};
 use rdb::{Consumer, Group, Id, Pending, Stream, Value};
 
 pub(in crate::command::types) const DESCRIPTOR: Descriptor = Descriptor {
@@ -17,7 +17,12 @@ pub(in crate::command::types) const DESCRIPTOR: Descriptor = Descriptor {
         super::build(&owned_stream_of(stream))
     },
     propagate: |edit, commands| {
-        super::propagate(edit.key, edit.before.elements, (edit.steps, &edit.diff), commands)
+        let (key, before) = (edit.key, edit.before.elements);
+        let outcome = super::propagate(key, before, (edit.steps, &edit.diff), commands);
+        if edit.is_moved && outcome == Propagation::Written {
+            super::raise_entries_read(key, before, &edit.diff, commands);
+        }
+        outcome
     },
 };
 

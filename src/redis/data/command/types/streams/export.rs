@@ -59,7 +59,7 @@ impl Step {
             Self::Node { done } => node(stream, done, receiver, out),
             Self::Group { group } => {
                 let (name, stored) = group_at(stream, group)?;
-                let progress = (pair(stored.last_id), stored.entries_read);
+                let progress = (pair(stored.last_id), stream.summary().capped(stored.entries_read));
                 encode::group(&name, progress, stream.pending_count(stored, None), receiver, out);
                 Self::Pending { group, done: 0 }
             }

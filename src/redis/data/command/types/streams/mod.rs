@@ -47,7 +47,7 @@ mod writing;
 
 pub(crate) use delivering::wakes_group;
 pub(crate) use id::Id;
-pub(super) use propagation::{has_whole_groups, propagate};
+pub(super) use propagation::{has_whole_groups, propagate, raise_entries_read};
 pub(crate) use reading::wakes_reader;
 pub use request::may_block;
 pub(crate) use whole::{

@@ -102,6 +102,24 @@ pub(in crate::command::types) fn propagate<'a>(
     Propagation::Written
 }
 
+/// Sends `entries-read` again after a slot move has added entries. A replica limits that count to the entries that it
+/// has, so it is too low there for a group that has read entries which were still on their way.
+pub(in crate::command::types) fn raise_entries_read(
+    key: &[u8],
+    before: Sequence<'_>,
+    diff: &Diff<'_>,
+    commands: &mut Commands<'_>,
+) {
+    if !diff.added().any(is_entry) {
+        return;
+    }
+    let stream = Stream { all: before };
+    let added = Some(stream.summary().added);
+    for (name, group) in stream.groups().filter(|(_, group)| group.entries_read > added) {
+        write_group(b"SETID", (key, &name), group, commands);
+    }
+}
+
 /// Whether each group has all the elements for its consumers and pending entries. That is false only for a stream that
 /// a slot move has partly delivered.
 pub(in crate::command::types) fn has_whole_groups(all: Sequence<'_>) -> bool {
@@ -185,9 +203,7 @@ fn change_groups(
     }
     for (name, group) in &added.groups {
         let verb = if removed.group(group.number).is_some() { "SETID" } else { "CREATE" };
-        commands.begin(&[b"XGROUP", verb.as_bytes(), key, name], 3);
-        let read = group.entries_read.map_or(-1, |read| i64::try_from(read).unwrap_or(i64::MAX));
-        write_id(group.last_id, commands).word(b"ENTRIESREAD").number(read);
+        write_group(verb.as_bytes(), (key, name), *group, commands);
     }
     let name_of = |number| added.group(number).map_or_else(|| stream.group_name(number), Vec::from);
     for (group, _, name) in &added.consumers {
@@ -210,6 +226,18 @@ fn change_groups(
     for (group, _, name) in &removed.consumers {
         commands.command(&[b"XGROUP", b"DELCONSUMER", key, &name_of(*group), name]);
     }
+}
+
+/// Writes XGROUP CREATE or XGROUP SETID.
+fn write_group(
+    verb: &[u8],
+    (key, name): (&[u8], &[u8]),
+    group: Group,
+    commands: &mut Commands<'_>,
+) {
+    commands.begin(&[b"XGROUP", verb, key, name], 3);
+    let read = group.entries_read.map_or(-1, |read| i64::try_from(read).unwrap_or(i64::MAX));
+    write_id(group.last_id, commands).word(b"ENTRIESREAD").number(read);
 }
 
 /// Writes XCLAIM for pending entries of one group. Neighbours that differ only in their IDs share a command.

@@ -77,7 +77,7 @@ pub(crate) fn whole(collection: Collection<'_>) -> Whole {
             let Consumer { seen_ms, active_ms, .. } = consumer;
             WholeConsumer { name, seen_ms, active_ms, pending: pending.collect() }
         });
-        let Group { last_id, entries_read, .. } = group;
+        let (last_id, entries_read) = (group.last_id, summary.capped(group.entries_read));
         WholeGroup { name, last_id, entries_read, consumers: consumers.collect() }
     });
     Whole {

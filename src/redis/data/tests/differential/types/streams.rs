@@ -321,6 +321,12 @@ fn no_group_has_read_more_entries_than_were_added() {
     );
     let info = run(host, "XSETID a 5 ENTRIESADDED 3;XADD a 6 f v;XINFO GROUPS a");
     assert!(info.ends_with("entries-read 3 lag 1"), "{info}");
+
+    // A wrong ENTRIESREAD lets the count pass that of the stream, but not in a dump, which Redis 8.10 would refuse.
+    run(host, "XGROUP SETID a g 4 ENTRIESREAD 4;XREADGROUP GROUP g ann STREAMS a >");
+    let dump = Reply::read(&mut &host.lead(&Ask::One(words("DUMP a"))).reply[..]);
+    host.lead(&Ask::One([words("RESTORE b 0"), vec![dump.body().to_vec()]].concat()));
+    assert!(run(host, "XINFO GROUPS b").ends_with("entries-read 4 lag 0"));
 }
 
 #[test]
