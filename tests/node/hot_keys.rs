@@ -90,6 +90,14 @@ fn a_sample_has_the_keys_of_scripts_and_transactions_and_ends_by_itself() {
 }
 
 #[test]
+fn a_sample_with_a_duration_of_zero_runs_until_it_is_stopped() {
+    let mut stage = Stage::new(1, 1);
+    assert_eq!(stage.ask(0, "HOTKEYS START METRICS 1 NET DURATION 0"), "+OK");
+    stage.cluster.advance(Millis(2000));
+    assert_eq!(stage.ask(0, "HOTKEYS STOP"), "+OK");
+}
+
+#[test]
 fn a_user_sees_only_its_own_keys_in_a_sample() {
     let mut stage = Stage::new(1, 1);
     let start =

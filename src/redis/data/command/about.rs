@@ -48,6 +48,9 @@ pub fn keys(request: Args<'_>, flags: bool, reply: &mut ReplyWriter<'_>) {
         Err(_) => return reply.error("ERR Invalid command specified"),
     };
     let found = spec.keys_of(request);
+    if found.is_empty() && !spec.flags().any(|flag| flag == "no_mandatory_keys") {
+        return reply.error("ERR Invalid arguments specified for command");
+    }
     reply.array(found.len());
     for (key, access) in found {
         if flags {

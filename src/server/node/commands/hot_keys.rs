@@ -166,8 +166,9 @@ fn parse(args: Args<'_>, speaks_cluster: bool) -> Result<Plan, CommandError<'sta
                 plan.count =
                     up_to(COUNT_MAX, value, "ERR COUNT must be between 1 and 64")? as usize;
             }
+            b"duration" if value == b"0" => plan.duration = None,
             b"duration" => {
-                let error = "ERR DURATION must be between 1 and 1000000";
+                let error = "ERR DURATION must be between 0 and 1000000";
                 plan.duration = Some(Millis(1000 * up_to(SECONDS_MAX, value, error)?));
             }
             b"sample" => plan.ratio = up_to(RATIO_MAX, value, "ERR SAMPLE ratio must be positive")?,

@@ -30,6 +30,11 @@ pub(super) struct Cell {
 }
 
 impl Point {
+    /// Like [`Point::of`] for a score that ZADD may have stored. One that is negative or exceeds 64 bits has no point.
+    pub(super) fn of_any(score: f64) -> Option<Self> {
+        (0.0..u64::MAX as f64).contains(&score).then(|| Self::of(score))
+    }
+
     /// Returns the centre of the cell that `score` encodes. Every score yields valid coordinates.
     pub(super) fn of(score: f64) -> Self {
         let bits = score as u64;

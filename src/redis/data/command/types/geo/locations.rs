@@ -62,7 +62,7 @@ pub(super) fn geodist<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         _ => return Err(CommandError::Syntax),
     };
     let set = SortedSet::read(tx, key(tx, args, 1)?)?;
-    match [2, 3].map(|at| set.score(word(args, at)).map(Point::of)) {
+    match [2, 3].map(|at| set.score(word(args, at)).and_then(Point::of_any)) {
         [Some(from), Some(to)] => write_distance(from.distance_m(to) / unit_m, reply),
         _ => reply.null(),
     }
@@ -78,7 +78,7 @@ fn write_each<'a>(
     let members = args.from(2);
     let set = SortedSet::read(tx, key(tx, args, 1)?)?;
     reply.array(members.len());
-    members.iter().for_each(|member| write(set.score(member).map(Point::of), reply));
+    members.iter().for_each(|member| write(set.score(member).and_then(Point::of_any), reply));
     Ok(())
 }
 

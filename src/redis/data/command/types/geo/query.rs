@@ -238,5 +238,7 @@ impl Query {
 }
 
 fn location_of(set: SortedSet<'_>, member: &[u8]) -> Checked<'static, Point> {
-    set.score(member).map(Point::of).ok_or(Fixed("ERR could not decode requested zset member"))
+    set.score(member)
+        .and_then(Point::of_any)
+        .ok_or(Fixed("ERR could not decode requested zset member"))
 }

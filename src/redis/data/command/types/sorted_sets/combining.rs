@@ -238,17 +238,17 @@ impl<'t> Input<'t> {
         plain.chain(sorted.range(0..sorted.len()))
     }
 
-    /// Returns a score with the weight applied, which may be NaN.
+    /// Returns a score with the weight applied. Zero times infinity is zero.
     fn weighted(self, score: f64) -> f64 {
-        if self.ignores_scores { self.weight } else { score * self.weight }
+        if self.ignores_scores { self.weight } else { zero_if_nan(score * self.weight) }
     }
 
     /// Iterates over the members with their weighted scores.
     fn members(self) -> impl Iterator<Item = Scored<'t>> {
-        self.unweighted().map(move |(member, score)| (member, zero_if_nan(self.weighted(score))))
+        self.unweighted().map(move |(member, score)| (member, self.weighted(score)))
     }
 
-    /// Returns the weighted score of `member`, which may be NaN.
+    /// Returns the weighted score of `member`.
     fn score(self, member: &[u8]) -> Option<f64> {
         match self.split() {
             (Some(plain), _) => sets::contains(plain, member).then_some(self.weight),
@@ -264,7 +264,7 @@ impl Aggregate {
         all.into_iter().find(|(name, _)| is(word, name)).map(|(_, aggregate)| aggregate)
     }
 
-    /// Combines the aggregate so far with the next score. `next` may be NaN, but the result never is.
+    /// Combines the aggregate so far with the next score. The sum of opposite infinities is zero.
     fn of(self, so_far: f64, next: f64) -> f64 {
         match self {
             Self::Max if next > so_far => next,
@@ -339,7 +339,7 @@ fn intersect<'t>(
             let score = if input.is_first { input.weighted(own) } else { input.score(member)? };
             Some(aggregate.of(so_far, score))
         };
-        Some((member, inputs[1..].iter().try_fold(zero_if_nan(inputs[0].weighted(own)), next)?))
+        Some((member, inputs[1..].iter().try_fold(inputs[0].weighted(own), next)?))
     })
 }
 

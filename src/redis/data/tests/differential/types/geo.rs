@@ -76,6 +76,20 @@ fn coordinates_have_the_digits_of_redis_7() {
     assert_eq!(point, ["13.36138933897018433", "38.11555639549629859"]);
 }
 
+#[test]
+fn a_score_that_is_no_geohash_has_no_position() {
+    let host = &mut Host::new(4, 1);
+    ask(host, "ZADD k -0.5 low 18446744073709551616 high inf top 0 corner");
+    for member in ["low", "high", "top"] {
+        assert!(ask(host, &format!("GEOPOS k {member}")).items[0].starts_with("*-1"));
+        assert!(ask(host, &format!("GEOHASH k {member}")).items[0].starts_with("$-1"));
+        assert!(ask(host, &format!("GEODIST k corner {member}")).starts_with("$-1"));
+        let reply = ask(host, &format!("GEOSEARCH k FROMMEMBER {member} BYRADIUS 1 km"));
+        assert!(reply.starts_with("-ERR could not decode"), "{reply:?}");
+    }
+    assert_eq!(text(&ask(host, "GEODIST k corner corner")), "0.0000");
+}
+
 /// This matters because a user's permissions are checked against the keys that the command table finds.
 #[test]
 fn the_key_that_is_written_is_the_one_that_the_table_finds() {

@@ -24,8 +24,8 @@ const COMMANDS: &str = "ZADD <k> <pair> [pair*];ZADD <k> <pair> [pair*];ZADD <k>
     ZREMRANGEBYRANK <k> <at> <at>;ZREMRANGEBYSCORE <k> <cut> <cut>;\
     ZPOPMIN <k>;ZPOPMAX <k>;ZPOPMIN <k> <count>;ZPOPMAX <k> <count>;ZMPOP <keys> <end> [pop];\
     BZPOPMIN <k> [key] <seconds>;BZPOPMAX <k> [key] <seconds>;BZMPOP <seconds> <keys> <end> [pop];\
-    SADD plain <m> [m*];SREM plain <m> [m*];ZUNION <weighed> [combine];ZINTER <weighed> [combine];\
-    ZDIFF <sources> [combine];ZUNIONSTORE <k> <weighed> [combine];ZINTERSTORE <k> <weighed> [combine];\
+    SADD plain <m> [m*];SREM plain <m> [m*];ZUNION <weighed> [combine];ZINTER <scaled> [combine];\
+    ZDIFF <sources> [combine];ZUNIONSTORE <k> <weighed> [combine];ZINTERSTORE <k> <scaled> [combine];\
     ZDIFFSTORE <k> <sources> [combine];ZINTERCARD <sources> [limit]";
 const BY_NAME: &str = "ZADD <k> <tie> [tie*];ZADD <k> <tie> [tie*];ZADD <k> <tie> [tie*];ZREM <k> <m> [m];ZPOPMIN <k>;\
     ZRANK <k> <m>;ZRANGE <k> <name> <name> BYLEX [range];ZRANGEBYLEX <k> <name> <name> [range];\
@@ -63,6 +63,11 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "score" => "<near>|<near>|<near>|<fraction>|1",
         "seconds" => "0|0.01|1|5|-1|x|1e100",
         "source" => "<k>|<k>|<k>|plain|absent",
+        // In an intersection of several sets, Redis mishandles the product of zero and infinity.
+        "scale" => "1|2|-1|0.5|3|x",
+        "scaled" => {
+            "<sources>|2 <source> <source> WEIGHTS <scale> <scale>|1 <source> weights <weight>"
+        }
         "sources" => {
             "1 <source>|2 <source> <source>|4 <source> <source> <source> <source>|0 <k>|x <k>|9 <k>"
         }
@@ -121,6 +126,17 @@ fn scores_have_the_text_that_redis_gives_them_unless_that_has_needless_digits() 
 
 pub(super) fn ask(host: &mut Host, line: &str) -> Reply {
     Reply::read(&mut &host.lead(&Ask::One(words(line))).reply[..])
+}
+
+#[test]
+fn zero_times_infinity_is_zero_in_each_set_of_an_intersection() {
+    let host = &mut Host::new(4, 1);
+    ask(host, "ZADD small 5 m");
+    ask(host, "ZADD large inf m 1 n");
+    for (aggregate, score) in [("SUM", "5"), ("MIN", "0"), ("MAX", "5")] {
+        let line = format!("ZINTER 2 small large WEIGHTS 1 0 AGGREGATE {aggregate} WITHSCORES");
+        assert_eq!(text(&ask(host, &line).items[1]), score, "{aggregate}");
+    }
 }
 
 fn pairs(reply: &Reply) -> impl Iterator<Item = (String, String)> {
