@@ -357,7 +357,7 @@ fn answered_like_in_redis(requests: &str) {
                     .escape_ascii()
                     .to_string()
                     .replace("+select|0 -get", "-get +select|0")
-                    .replace("KEtmdnSTV", "KEtmdn")
+                    .replace("KEtmdnocSTV", "KEtmdn")
             };
             if sorted(&ours) != sorted(&theirs) {
                 let (ours, theirs) = (ours.escape_ascii(), theirs.escape_ascii());

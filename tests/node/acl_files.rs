@@ -1,7 +1,7 @@
 //! Users from an ACL file, and keyspace events from a node's settings.
 
-use base::{probe::Mutant, time::Millis};
-use data::{acl::AclFile, messages::Events};
+use base::{probe::Mutant, protocol::Protocol, time::Millis};
+use data::{acl::AclFile, messages::Events, tx::NEEDS_UPGRADE};
 use harness::cluster::{Cluster, Setup};
 use node::AclTask;
 
@@ -282,4 +282,32 @@ fn declared_events_override_config_set_only_when_they_change() {
         }
         assert_eq!(three.ask(0, "CONFIG SET notify-keyspace-events gK"), "+OK");
     }
+}
+
+/// A node of the last release would take a value with these letters for an empty one.
+#[test]
+fn the_events_of_overwrites_wait_until_all_members_are_upgraded() {
+    let mut three = Three::new();
+    let restart_as = |three: &mut Three, protocol| {
+        three.cluster.crash(three.nodes[2]);
+        three.cluster.set_protocol(three.nodes[2], protocol);
+        three.cluster.restart(three.nodes[2]);
+        three.cluster.advance(Millis(3000));
+    };
+    let setting = |three: &mut Three| three.ask(2, "CONFIG GET notify-keyspace-events");
+    restart_as(&mut three, Protocol(22));
+    assert_eq!(three.ask(1, "CONFIG SET notify-keyspace-events gK"), "+OK");
+    for letters in ["Ko", "Kc"] {
+        let reply = three.ask(1, &format!("CONFIG SET notify-keyspace-events {letters}"));
+        assert_eq!(reply, format!("-{NEEDS_UPGRADE}"));
+    }
+    three.cluster.advance(Millis(100));
+    let (node, now) = three.cluster.drive(three.nodes[1]).expect("it is up");
+    node.declare_events(now, Events::parse(b"Ko").expect("valid"));
+    three.cluster.advance(Millis(3000));
+    assert_eq!(setting(&mut three), "notify-keyspace-events gK");
+
+    restart_as(&mut three, Protocol::NEWEST);
+    assert_eq!(setting(&mut three), "notify-keyspace-events oK");
+    assert_eq!(three.ask(1, "CONFIG SET notify-keyspace-events Kc"), "+OK");
 }

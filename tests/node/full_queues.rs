@@ -14,11 +14,13 @@ fn memory(stage: &Stage, node: usize) -> u64 {
     stage.cluster.node(node).map_or(0, |node| node.tables().memory())
 }
 
-/// Fills the list `K3q` and the set `K3s`, and sets each node's limit `over` bytes below its data.
+/// Fills the list `K3q`, the set `K3s` and the sorted set `K3z`, and sets each node's limit `over` bytes below
+/// its data.
 fn fill(mut stage: Stage, over: u64) -> Stage {
     let jobs = Vec::from_iter((0..JOBS).map(|job| job.to_string())).join(" ");
     let requests = format!("RPUSH K3q {jobs};SADD K3s {jobs};SETRANGE K3pad 999999 x");
     assert_eq!(stage.ask(0, &requests), format!(":{JOBS} :{JOBS} :1000000"));
+    assert_eq!(stage.ask(0, "ZADD K3z 1 a 2 b 3 c 4 d 5 e 6 f"), ":6");
     for id in 0..stage.cluster.len() {
         let memory_max = memory(&stage, id).saturating_sub(over).max(1);
         let (node, _) = stage.cluster.drive(id).expect("it runs");
@@ -37,7 +39,12 @@ fn moves_pass_at_any_node_while_producers_are_refused() {
                 "BRPOPLPUSH K3q K3busy 0",
                 "LMOVE K3q K3busy LEFT RIGHT",
                 "BLMOVE K3q K3busy LEFT RIGHT 0",
+                "LMOVEM K3q K3some LEFT RIGHT COUNT 3 BULK",
+                "BLMOVEM K3q K3some LEFT RIGHT 0 EXACTLY 2 OBO",
                 "SMOVE K3s K3taken 1",
+                "ZMOVE K3z K3due MIN COUNT 2",
+                "BZMOVE K3due K3z MAX 0",
+                "ZMOVEMEMBER K3due K3z MEMBERS 1 a",
                 "MULTI;RPOPLPUSH K3q K3busy;EXEC",
                 "EVAL \"redis.call('RPOPLPUSH', 'K3q', 'K3busy') return redis.call('INCR', 'K3n')\" 1 K3q",
             ] {
@@ -91,6 +98,7 @@ mod slow {
         };
         for request in [
             "RPOPLPUSH K3q K3long".to_owned(),
+            "LMOVEM K3q K3long LEFT LEFT".to_owned(),
             "SMOVE K3s K3long #".to_owned(),
             "MULTI;LMOVE K3q K3long LEFT LEFT;EXEC".to_owned(),
             "HSET rq:job:long a b".to_owned(),

@@ -46,6 +46,7 @@ mod member_memory;
 mod messages;
 mod meter;
 mod mover_search;
+mod moves;
 mod moving_levels;
 mod neighbours;
 mod old_numbers;

@@ -56,7 +56,7 @@ fn the_list_of_commands_is_current() {
 
 /// The features that quorate lacks, as (name, commands, reason or alternative). A command is selected by its name, by
 /// the name of its parent, or by its group in Redis after an `@`.
-const MISSING_FEATURES: [(&str, &str, &str); 8] = [
+const MISSING_FEATURES: [(&str, &str, &str); 13] = [
     (
         "modules",
         "module",
@@ -65,6 +65,15 @@ const MISSING_FEATURES: [(&str, &str, &str); 8] = [
     ("search commands", "@search", "See [Search](search.md)."),
     ("vector sets", "@module", "Keep them in Redis."),
     ("arrays", "@array", "Use a list or a hash."),
+    ("expiring set members", "@set", "Use a hash with expiring fields."),
+    ("hash templates", "himport", "Use HSET."),
+    ("offsets of bits", "bitrangeintarray", "Use BITPOS."),
+    (
+        "protection from eviction",
+        "bless",
+        "Use a `volatile` policy, which evicts only keys that expire.",
+    ),
+    ("backups by the server", "backup", "Use [`quorate backup`](backups.md)."),
     ("newer stream commands", "@stream", "Use XCLAIM or XAUTOCLAIM to pass on pending entries."),
     (
         "being a replica",

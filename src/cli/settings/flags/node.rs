@@ -180,7 +180,7 @@ impl NodeFlags {
 }
 
 fn events(letters: &str) -> Result<Events, &'static str> {
-    Events::parse(letters.as_bytes()).ok_or("it must consist of the letters Ag$lshzxeKEtmdnSTV")
+    Events::parse(letters.as_bytes()).ok_or("it must consist of the letters Ag$lshzxeKEtmdnocSTV")
 }
 
 /// Parses the duration of the read lease, in milliseconds.

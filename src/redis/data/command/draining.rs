@@ -6,8 +6,6 @@
 use super::{Spec, glob};
 use base::proto::Args;
 
-/// The commands that take an element from one key and add it to another.
-const MOVES: [&str; 5] = ["blmove", "brpoplpush", "lmove", "rpoplpush", "smove"];
 /// A longer key is not compared with the patterns.
 const KEY_SIZE_MAX: usize = 1024;
 
@@ -57,7 +55,7 @@ pub fn is_refused(shortage: &str, called: &Spec, args: Args<'_>) -> bool {
 
 /// Whether a command counts against the excess, if it runs despite the error `shortage`.
 pub(crate) fn uses_excess(shortage: &str, called: &Spec) -> bool {
-    is_of_memory(shortage) && (called.is("denyoom") || MOVES.contains(&called.name))
+    is_of_memory(shortage) && (called.is("denyoom") || called.is_move())
 }
 
 pub(crate) fn is_of_memory(shortage: &str) -> bool {
@@ -65,5 +63,5 @@ pub(crate) fn is_of_memory(shortage: &str) -> bool {
 }
 
 fn is_for_workers(called: &Spec, args: Args<'_>) -> bool {
-    MOVES.contains(&called.name) || BOOKKEEPING.has(called, args)
+    called.is_move() || BOOKKEEPING.has(called, args)
 }

@@ -259,7 +259,8 @@ const fn is_audited(name: &str) -> bool {
 const fn is_new(name: &str) -> bool {
     matches!(
         name.as_bytes(),
-        b"xcfgset" | b"xidmprecord" | b"xnack"
+        b"blmovem" | b"bzmove" | b"lmovem" | b"sdiffcard" | b"sunioncard" | b"xcfgset" | b"xidmprecord" | b"xnack"
+            | b"zmove" | b"zmovemember"
     )
 }
 
@@ -470,6 +471,17 @@ impl Spec {
     #[must_use]
     pub fn is(&self, flag: &str) -> bool {
         self.flags().any(|own| own == flag)
+    }
+
+    /// Whether the command takes elements from the key in its first argument, and adds them to that in its second.
+    #[must_use]
+    #[rustfmt::skip]
+    pub fn is_move(&self) -> bool {
+        matches!(
+            self.name,
+            "blmove" | "blmovem" | "brpoplpush" | "bzmove" | "lmove" | "lmovem" | "rpoplpush" | "smove" | "zmove"
+                | "zmovemember"
+        )
     }
 
     /// Whether the command is in this ACL category, which is given in upper or lower case and without the leading `@`.

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 /// The class letters, in the order in which Redis shows them. A letter's index here is the number of its bit.
-const LETTERS: &[u8; 17] = b"g$lshzxetdnKEmSTV";
+const LETTERS: &[u8; 19] = b"g$lshzxetdnocKEmSTV";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Events(u32);
@@ -21,6 +21,8 @@ impl Events {
     pub(crate) const STREAM: Self = Self::of(b't');
     pub(crate) const MODULE: Self = Self::of(b'd');
     pub(crate) const NEW: Self = Self::of(b'n');
+    pub(crate) const OVERWRITTEN: Self = Self::of(b'o');
+    pub(crate) const TYPE_CHANGED: Self = Self::of(b'c');
     pub(crate) const MISS: Self = Self::of(b'm');
     /// `K` enables the keyspace channels, which are named after the key. `E` enables the keyevent channels, which are
     /// named after the event.
@@ -67,6 +69,13 @@ impl Events {
         self.0 & Self::FIELDS != 0
     }
 
+    /// Whether `o` or `c` is enabled. A node of protocol 22 can't parse those letters, and would publish nothing.
+    #[inline(always)]
+    #[must_use]
+    pub const fn reports_overwrites(self) -> bool {
+        self.0 & (Self::OVERWRITTEN.0 | Self::TYPE_CHANGED.0) != 0
+    }
+
     #[inline(always)]
     pub(crate) const fn has(self, class: Self) -> bool {
         self.0 & class.0 == class.0
@@ -95,6 +104,7 @@ mod tests {
             ("KEA", "AKE"),
             ("nExl", "lxnE"),
             ("mnA", "Anm"),
+            ("EcmonA", "AnocEm"),
             ("dtexzhsl$g", "A"),
             ("VTShK", "hKSTV"),
             ("", ""),

@@ -65,27 +65,23 @@ pub(crate) fn of_command(
     let emit = &mut |event: (Events, &str), left: &KeyState<'_>| {
         encode(events, event, left.key, &fields, &mut out);
     };
-    let own = match called.name {
+    match called.name {
         "hdel" | "hexpire" | "hexpireat" | "hgetdel" | "hgetex" | "hpersist" | "hpexpire"
-        | "hpexpireat" | "hsetex" => return out,
+        | "hpexpireat" | "hsetex" => {}
         "flushall" | "flushdb" | "pfcount" | "xack" | "xadd" | "xautoclaim" | "xclaim"
-        | "xackdel" | "xdelex" | "xgroup|setid" | "xreadgroup" => return out,
+        | "xackdel" | "xdelex" | "xgroup|setid" | "xreadgroup" => {}
         // These publish their events themselves, because their changes don't show what became of an earlier expiry.
-        "increx" | "msetex" => return out,
+        "increx" | "msetex" => {}
+        // These do so too, because `overwritten` follows their own event.
+        "copy" | "rename" | "renamenx" | "restore" => {}
         // JSON commands publish their events themselves, because a deleted document has no `del` event.
-        _ if called.group == Group::Json => return out,
-        "move" => Some(("move_from", "move_to")),
-        "rename" | "renamenx" => Some(("rename_from", "rename_to")),
-        _ => None,
-    };
-    if let Some((from, to)) = own {
-        // A destination key that is overwritten is deleted only for a moment, so it does not count as gone.
-        all.iter().filter(|left| left.is_gone).for_each(|left| emit((Events::GENERIC, from), left));
-        all.iter().filter(|left| !left.is_gone).for_each(|left| emit((Events::GENERIC, to), left));
-    } else if called.name.ends_with("move") || called.name.ends_with("poplpush") {
-        moved((called, args), &all, emit);
-    } else {
-        all.iter().for_each(|left| changed((called, args), left, emit));
+        _ if called.group == Group::Json => {}
+        "move" => {
+            all.iter().filter(|left| left.is_gone).for_each(|left| emit(MOVED_FROM, left));
+            all.iter().filter(|left| !left.is_gone).for_each(|left| emit(MOVED_TO, left));
+        }
+        _ if called.is_move() => moved((called, args), &all, emit),
+        _ => all.iter().for_each(|left| changed((called, args), left, emit)),
     }
     out
 }
@@ -94,6 +90,8 @@ type Emit<'e> = &'e mut dyn FnMut((Events, &str), &KeyState<'_>);
 
 const DELETED: (Events, &str) = (Events::GENERIC, "del");
 const EXPIRES: (Events, &str) = (Events::GENERIC, "expire");
+const MOVED_FROM: (Events, &str) = (Events::GENERIC, "move_from");
+const MOVED_TO: (Events, &str) = (Events::GENERIC, "move_to");
 
 /// Returns the resulting state of each key that the command changed. Consecutive changes of one key count as one,
 /// unless MSET has named the key again.
@@ -115,13 +113,17 @@ fn state_after<'a>(called: &Spec, changes: &'a [u8], expired: &[Version]) -> Vec
     all
 }
 
-/// Emits the events of LMOVE, RPOPLPUSH, their blocking variants, and SMOVE.
+/// Emits the events of a command that moves elements between two keys.
 fn moved((called, args): (&Spec, Args<'_>), all: &[KeyState<'_>], emit: Emit<'_>) {
     let left_of = |at| all.iter().rfind(|left| Some(left.key.1) == args.get(at));
-    let is_left = |at| args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(b"left"));
+    let is = |at, name: &[u8]| args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name));
+    let is_left = |at| is(at, b"left");
     let (class, (taken, given)) = match called.name {
         "smove" => (Events::SET, ("srem", "sadd")),
-        "blmove" | "lmove" => (
+        "bzmove" | "zmove" if is(3, b"min") => (Events::SORTED_SET, ("zpopmin", "zadd")),
+        "bzmove" | "zmove" if is(3, b"max") => (Events::SORTED_SET, ("zpopmax", "zadd")),
+        "zmove" | "zmovemember" => (Events::SORTED_SET, ("zrem", "zadd")),
+        "blmove" | "blmovem" | "lmove" | "lmovem" => (
             Events::LIST,
             (if is_left(3) { "lpop" } else { "rpop" }, if is_left(4) { "lpush" } else { "rpush" }),
         ),
@@ -163,8 +165,6 @@ fn event_of<'a>(called: &'a Spec, args: Args<'_>, left: &KeyState<'_>) -> (Event
             return if left.expires { EXPIRES } else { (Events::GENERIC, "persist") };
         }
         _ if called.group == Group::Search => return DELETED,
-        "copy" => return (Events::GENERIC, "copy_to"),
-        "restore" => return (Events::GENERIC, "restore"),
         "sort" => return (Events::LIST, "sortstore"),
         "bitop" | "getset" | "mset" | "msetnx" | "psetex" | "setex" | "setnx" => "set",
         "decr" | "decrby" | "incr" => "incrby",

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::waiters::{Need, Waiters};
 use crate::{
     command::types::streams::{Id, wakes_group, wakes_reader},
-    store::strong::{Collection, StrongDb, Tables},
+    store::strong::{Collection, Kind, StrongDb, Tables},
 };
 
 /// The key whose blocked clients are being served.
@@ -62,6 +62,9 @@ impl Due {
 fn is_met(need: &Need, held: Option<Collection<'_>>) -> bool {
     match need {
         Need::Elements(kind) => held.is_some_and(|held| held.head.kind == *kind),
+        Need::Length(least) => {
+            held.is_some_and(|held| held.head.kind == Kind::List && held.elements.len() >= *least)
+        }
         Need::EntryAfter(ms, seq) => wakes_reader(held, Id { ms: *ms, seq: *seq }),
         Need::GroupEntry(name) => wakes_group(held, name),
         Need::IdleEntry(..) => false,

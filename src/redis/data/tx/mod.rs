@@ -51,6 +51,7 @@ mod timing;
 mod users;
 mod waiters;
 
+pub(crate) use access::Replaced;
 pub use access::{
     Expired, Lookups, Mode, NEEDS_UPGRADE, NodeInfo, Options, Outcome, Performed, Records, Stop, Tx,
 };

@@ -42,6 +42,8 @@ impl Wait {
 pub(crate) enum Need {
     /// A collection of this kind.
     Elements(Kind),
+    /// A list with at least this many elements.
+    Length(usize),
     /// A stream with an entry after this id, given as (milliseconds, sequence number).
     EntryAfter(u64, u64),
     /// A stream with an entry that the consumer group of this name has not delivered. Also met if the group has ceased

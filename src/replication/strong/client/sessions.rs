@@ -263,8 +263,8 @@ impl Sessions {
         for Batch { requests, first, .. } in batches.map(Box::as_ref) {
             let called = requests.called(*first);
             let keys = called.keys_of(requests.args(*first)).into_iter();
-            // The second key of BLMOVE and BRPOPLPUSH is the destination.
-            let count = if matches!(called.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
+            // The second key of a move is its destination.
+            let count = if called.is_move() { 1 } else { keys.len() };
             let (db, outlasts) = (requests.context.db, called.name != "xreadgroup");
             all.extend(keys.take(count).map(|(key, _)| ((db, key), outlasts)));
         }

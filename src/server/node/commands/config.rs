@@ -20,6 +20,8 @@ use data::{
         tuning::Tuning,
     },
     crossings::Crossings,
+    messages::Events,
+    tx::NEEDS_UPGRADE,
 };
 use driver::{Addresses, LinkId};
 use monitoring::cross_slot::CrossSlot;
@@ -115,6 +117,11 @@ fn check_refusals<'a>(call: &Call<'_>, pairs: Args<'a>) -> Outcome<'a> {
         match &name.to_ascii_lowercase()[..] {
             b"appendonly" if value.eq_ignore_ascii_case(b"yes") => require_persistence(call)?,
             b"bind" if call.node.setup.access.refusals.bind => return Err(Fixed(FIXED_BIND)),
+            b"notify-keyspace-events"
+                if Events::parse(value).is_some_and(|events| !call.node.allows_events(events)) =>
+            {
+                return Err(Fixed(NEEDS_UPGRADE));
+            }
             _ => {}
         }
     }

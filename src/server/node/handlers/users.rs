@@ -326,16 +326,27 @@ impl Node {
         accounts.declared_events = Some(events::Declared { events, started_ms: now.wall_ms });
         self.setup.settings.events = accounts.events(&self.replica.store);
     }
+
+    /// Whether all members can parse this value of `notify-keyspace-events`.
+    pub(crate) fn allows_events(&self, events: Events) -> bool {
+        !events.reports_overwrites()
+            || crate::upgrade::all_are_upgraded(&self.cluster, self.shards.as_deref(), &self.tables)
+    }
 }
 
 /// The users and keyspace events that a node's settings declare: the work of a turn.
 impl Node {
-    /// Applies the setting `notify-keyspace-events` once this node has the records of its cluster.
+    /// Applies the setting `notify-keyspace-events` once this node has the records of its cluster, and all members can
+    /// parse it.
     #[cold]
     pub(crate) fn maybe_declare_events(&mut self, now: Now) {
+        let Some(declared) = self.clients.accounts.declared_events else { return };
         if self.clients.accounts.catalog().is_some() {
             self.clients.accounts.declared_events = None;
-        } else if self.votes() && !self.monitoring.observer.is_catching_up {
+        } else if self.votes()
+            && !self.monitoring.observer.is_catching_up
+            && self.allows_events(declared.events)
+        {
             let is_standby = self.standby.copies(self.tables.metadata.following());
             catalog_writer!(self, now).declare_events(is_standby);
         }

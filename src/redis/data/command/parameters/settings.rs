@@ -339,7 +339,7 @@ settings! {
     events: Events = Events::NONE,
         config "notify-keyspace-events",
         help "The keyspace events to publish. This applies to the whole cluster, so the node stores it in a record.",
-        parse Events::parse(text).ok_or_else(|| "Invalid event class character. Use 'Ag$lshzxeKEtmdnSTV'.".into());
+        parse Events::parse(text).ok_or_else(|| "Invalid event class character. Use 'Ag$lshzxeKEtmdnocSTV'.".into());
 
     log_level: &'static str = "notice",
         config "loglevel",

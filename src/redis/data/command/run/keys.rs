@@ -15,11 +15,12 @@ use crate::{
         types,
         usage::Measure,
     },
+    messages::Events,
     store::{
         Key, PageCursor, RECORD_COST, ScanCursor, ScanSource,
         strong::{KeyHeader, Kind, StrongDb, Tables, Watch},
     },
-    tx::Tx,
+    tx::{Replaced, Tx},
 };
 use base::{
     buffer::OutBuf,
@@ -108,11 +109,15 @@ fn rename_if<'a>(
 ) -> Result<bool, CommandError<'a>> {
     let (from, to) = (key(tx, args, 1)?, key(tx, args, 2)?);
     tx.meet(from).ok_or(Fixed("ERR no such key"))?;
-    let is_done = from.bytes != to.bytes && begin_copy(tx, from, (tx.db, to), replaces);
-    if is_done {
-        tx.rename(from, (tx.db, to));
+    if from.bytes == to.bytes {
+        return Ok(false);
     }
-    Ok(is_done)
+    let Some(replaced) = begin_copy(tx, from, (tx.db, to), replaces) else { return Ok(false) };
+    tx.rename(from, (tx.db, to));
+    tx.notify((Events::GENERIC, "rename_from"), from);
+    tx.notify((Events::GENERIC, "rename_to"), to);
+    tx.notify_replaced(to, replaced);
+    Ok(true)
 }
 
 pub(crate) fn copy<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -130,11 +135,15 @@ pub(crate) fn copy<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     if (tx.db, from.bytes) == (db, to.bytes) {
         return Err(Fixed(SAME));
     }
-    let is_done = begin_copy(tx, from, (db, to), replaces);
-    if is_done {
-        tx.copy(from, (db, to));
-    }
-    count(is_done, reply)
+    let Some(replaced) = begin_copy(tx, from, (db, to), replaces) else {
+        return count(false, reply);
+    };
+    tx.copy(from, (db, to));
+    let own = std::mem::replace(&mut tx.db, db);
+    tx.notify((Events::GENERIC, "copy_to"), to);
+    tx.notify_replaced(to, replaced);
+    tx.db = own;
+    count(true, reply)
 }
 
 pub(crate) fn move_key<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -142,31 +151,27 @@ pub(crate) fn move_key<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
     if db == tx.db {
         return Err(Fixed(SAME));
     }
-    let is_done = begin_copy(tx, key, (db, key), false);
+    let is_done = begin_copy(tx, key, (db, key), false).is_some();
     if is_done {
         tx.rename(key, (db, key));
     }
     count(is_done, reply)
 }
 
-/// Returns whether `from` exists, and may be copied to the key `to` in `db`. If so, the caller must copy it. An
-/// existing key may be overwritten only if `replaces` is set.
+/// If `from` exists and may be copied to the key `to` in `db`, returns what it replaces there. The caller must then
+/// copy it. An existing key may be overwritten only if `replaces` is set.
 fn begin_copy(
     tx: &mut Tx<'_>,
     from: Key<'_>,
     (db, to): (StrongDb, Key<'_>),
     replaces: bool,
-) -> bool {
-    if tx.meet(from).is_none() {
-        return false;
-    }
+) -> Option<Replaced> {
+    let kind = tx.meet(from)?.kind();
     let own = std::mem::replace(&mut tx.db, db);
     let is_free = tx.meet(to).is_none() || replaces;
-    if is_free {
-        tx.notify_if_replaced(to);
-    }
+    let replaced = if is_free { Some(tx.begin_replacing(to, kind)) } else { None };
     tx.db = own;
-    is_free
+    replaced
 }
 
 pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {

@@ -189,7 +189,10 @@ fn set_if<'a>(
 
     if is_met {
         match new_expiry {
-            End::Open(expires_at_ms) => tx.put_at((key, place), value, expires_at_ms),
+            End::Open(expires_at_ms) => {
+                tx.notify_if_overwritten(key, None);
+                tx.put_at((key, place), value, expires_at_ms);
+            }
             // The expiry time has passed already, so the key is deleted instead.
             End::Over => {
                 tx.delete(key);
@@ -374,6 +377,7 @@ fn put_expiring(tx: &mut Tx<'_>, key: Key<'_>, value: &[u8], expiry: Expiry) {
     let old = if expiry == Expiry::Keep { get_any_type(tx, key) } else { None };
     match expiry.end(old, times) {
         End::Open(expires_at_ms) => {
+            tx.notify_if_overwritten(key, None);
             tx.put(key, value, expires_at_ms);
             // For this command, unlike for SET, Redis publishes `expire` before `set`.
             if matches!(expiry, Expiry::At(_) | Expiry::In(_)) {

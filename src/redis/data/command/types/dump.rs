@@ -16,6 +16,7 @@ use crate::{
         room::Room,
         spec::{Spec, rows},
     },
+    messages::Events,
     rdb::{self, BadPayload, Unfit, Value},
     tx::{EXCEEDS_MEMORY, Tx},
 };
@@ -103,13 +104,17 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
         }
     };
     if end.is_some_and(|end| end <= tx.due_ms) {
-        tx.delete(key);
+        if tx.delete(key) {
+            tx.notify((Events::GENERIC, "del"), key);
+        }
     } else {
-        tx.notify_if_replaced(key);
+        let replaced = tx.begin_replacing(key, built.as_ref().ok().map(|(head, _)| head.kind));
         match built {
             Ok((head, mut edit)) => tx.put_collection(key, (head, end), &mut edit),
             Err(string) => tx.put(key, &string, end),
         }
+        tx.notify((Events::GENERIC, "restore"), key);
+        tx.notify_replaced(key, replaced);
     }
     reply.ok();
     Ok(())

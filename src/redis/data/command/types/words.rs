@@ -21,6 +21,7 @@ use base::{
 pub(super) type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
 
 pub(super) const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
+pub(super) const NO_COUNT: &str = "ERR count should be greater than 0";
 
 /// The bytes that a member of a new collection takes besides its text: in the lists that sort the members, in the edit,
 /// in the log entry and in the tables.
@@ -37,6 +38,13 @@ pub(super) fn charge_collection(meter: &Meter, len: usize, size: usize) -> Resul
 #[inline]
 pub(super) const fn is(word: &[u8], option: &str) -> bool {
     word.eq_ignore_ascii_case(option.as_bytes())
+}
+
+/// Parses a word that must be one of two `names`, ignoring case. Returns whether it is the first.
+#[inline]
+pub(super) fn first_or_second(word: &[u8], names: [&str; 2]) -> Checked<'static, bool> {
+    let at = names.iter().position(|name| is(word, name)).ok_or(CommandError::Syntax)?;
+    Ok(at == 0)
 }
 
 /// Parses the argument at `index` as an integer of at least `least`. Anything else fails with `error`.
@@ -98,14 +106,13 @@ pub(super) fn several_to_pop<'a>(
 ) -> Checked<'a, (Args<'a>, bool, usize)> {
     let keys = at_least(args, 0, 1, "ERR numkeys should be greater than 0")?;
     let (keys, rest) = (args.from(1).first(keys), args.from(keys + 1));
-    let end = names.iter().position(|name| is(word(rest, 0), name)).ok_or(CommandError::Syntax)?;
+    let is_first = first_or_second(word(rest, 0), names)?;
     let has_count = rest.len() > 2 && is(word(rest, 1), "count");
-    let count =
-        if has_count { at_least(rest, 2, 1, "ERR count should be greater than 0")? } else { 1 };
+    let count = if has_count { at_least(rest, 2, 1, NO_COUNT)? } else { 1 };
     if rest.len() > if has_count { 3 } else { 1 } {
         return Err(CommandError::Syntax);
     }
-    Ok((keys, end == 0, count))
+    Ok((keys, is_first, count))
 }
 
 /// Estimates the size in bytes of `count` elements of a collection, from their average size. Returns 0 for at most one

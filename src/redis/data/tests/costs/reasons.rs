@@ -19,7 +19,7 @@ pub(crate) const REASONS: &[(&str, &str)] = &[
     ),
     (
         "It passes once over each distinct key that it names, and copies nothing large.",
-        "bitcount bitpos digest delex delifeq linsert sintercard pfcount pfmerge",
+        "bitcount bitpos digest delex delifeq linsert sintercard sdiffcard pfcount pfmerge",
     ),
     ("It moves a large value without a copy.", "rename renamenx move"),
     ("It returns a chunk that fits, which the test of scans checks.", "bf.scandump"),

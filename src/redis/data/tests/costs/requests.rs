@@ -64,6 +64,7 @@ fn large_values() -> Vec<Words> {
         with("HEXPIREAT hash1 9000000000, HPEXPIREAT hash1 9000000000000", "FIELDS 1 f"),
         with("LINDEX list1 0, LPOP list1, RPOP list1, BLPOP list1 0, BRPOP list1 0", ""),
         with("LMOVE list1 new LEFT LEFT, BLMOVE list1 new LEFT LEFT 0", ""),
+        with("LMOVEM list1 new LEFT LEFT, ZMOVE zset1 new MIN, ZMOVE zset1 zset MAX", ""),
         with("RPOPLPUSH list1 new, BRPOPLPUSH list1 new 0", ""),
         with(
             "SPOP set1, SRANDMEMBER set1, ZRANDMEMBER zset1, BZPOPMIN zset1 0, BZPOPMAX zset1 0",
@@ -77,6 +78,7 @@ fn large_values() -> Vec<Words> {
 }
 
 fn large_collections() -> Vec<Words> {
+    let members = each(8000, " ", |n| member(2 * n));
     [
         with("DUMP list, DUMP set, DUMP hash, DUMP zset, DUMP stream, DUMP array, DUMP filter", ""),
         with("SRANDMEMBER set, HRANDFIELD hash, ZRANDMEMBER zset", "-30000"),
@@ -84,6 +86,11 @@ fn large_collections() -> Vec<Words> {
         with("SRANDMEMBER set1, ZRANDMEMBER zset1", "-999"),
         with("LPOP list, RPOP list, ZPOPMIN zset, ZPOPMAX zset", "99999"),
         with("LMPOP 1 list LEFT, BLMPOP 0 1 list LEFT, ZMPOP 1 zset MIN, BZMPOP 0 1 zset MIN", "COUNT 99999"),
+        with("LMOVEM list new LEFT LEFT, LMOVEM list list LEFT RIGHT", "COUNT 99999 OBO"),
+        with("BLMOVEM equal list RIGHT LEFT 0 EXACTLY 60000 BULK", ""),
+        with("ZMOVE zset new MIN, ZMOVE zset places BYSCORE 0 0, BZMOVE zset other MAX 0", "COUNT 99999"),
+        with("ZMOVEMEMBER zset new, ZMOVEMEMBER zset places", &format!("MEMBERS 8000 {members}")),
+        with("SUNIONCARD 2 set names", ""),
         with("LPOS equal 1 COUNT 0", ""),
         with("SUNION, SUNIONSTORE new, SINTER, SINTERSTORE new", &"set ".repeat(99)),
         with("SDIFF, SDIFFSTORE new", "set names"),

@@ -1,6 +1,7 @@
-//! Compares the command table with that of Redis 8.8, and keeps the list of Redis' commands current.
+//! Compares the command table with that of Redis, and keeps the list of Redis' commands current.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p quorate-data --test differential command_table` writes the list again.
+//! With the [`NEWEST`] version of Redis, `UPDATE_GOLDEN=1 cargo test -p quorate-data --test differential command_table`
+//! writes the list again.
 
 use std::{collections::BTreeSet, env, fs};
 
@@ -15,7 +16,10 @@ use crate::{
     words,
 };
 
-const VERSION: &str = "8.8";
+/// The version of Redis whose commands are listed.
+const NEWEST: &str = "8.12";
+/// The version that CI can install. The list must include its commands.
+const PACKAGED: &str = "8.8";
 
 /// The parts of a reply to COMMAND INFO that are compared, by their positions in it.
 const PARTS: [(usize, &str); 7] =
@@ -41,15 +45,26 @@ const DIFFERENCES: [(&str, &str); 6] = [
     ("wait waitaof", "flags acl"),
 ];
 
-/// Starts Redis, if the version that is compared with is installed.
-fn start(name: &str) -> Option<Server> {
+/// The further differences from the [`NEWEST`] version.
+const NEWER_DIFFERENCES: [(&str, &str); 2] = [
+    // Redis has added the flag `script_runner`.
+    ("eval eval_ro evalsha evalsha_ro fcall fcall_ro", "flags"),
+    // Redis now marks these as `incomplete`, because another argument may equal their keyword.
+    ("georadius georadiusbymember xread xreadgroup", "keys"),
+];
+
+/// Starts Redis, if a version that is compared with is installed. Returns that version too.
+fn start(name: &str) -> Option<(Server, &'static str)> {
     let mut redis = Server::start_recent(name)?;
     let info = text(&redis.ask(&[words("INFO server")]));
-    let is_right = info.contains(&format!("redis_version:{VERSION}."));
-    if !is_right {
-        crate::skip::skip(&format!("the comparison of command tables needs Redis {VERSION}"));
+    let is_running = |version: &&str| info.contains(&format!("redis_version:{version}."));
+    let version = [PACKAGED, NEWEST].into_iter().find(is_running);
+    if version.is_none() {
+        crate::skip::skip(&format!(
+            "the comparison of command tables needs Redis {PACKAGED} or {NEWEST}"
+        ));
     }
-    is_right.then_some(redis)
+    Some((redis, version?))
 }
 
 /// Returns the body of a bulk string.
@@ -77,23 +92,25 @@ fn add_lines(docs: &Reply, lines: &mut BTreeSet<String>) {
 
 #[test]
 fn the_list_of_redis_commands_is_current() {
-    let Some(mut redis) = start("names") else { return };
+    let Some((mut redis, version)) = start("names") else { return };
     let categories = redis.ask(&[words("ACL CAT")]).items;
     let mut lines: BTreeSet<_> =
         categories.iter().map(|name| format!("@{}\n", text(name))).collect();
     add_lines(&redis.ask(&[words("COMMAND DOCS")]), &mut lines);
     let current = format!(
-        "# The ACL categories and commands of Redis {VERSION}. Written by ../tests/differential/command_table.rs.\n{}",
+        "# The ACL categories and commands of Redis {NEWEST}. Written by ../tests/differential/command_table.rs.\n{}",
         String::from_iter(lines)
     );
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/command/redis_commands.txt");
-    if env::var_os("UPDATE_GOLDEN").is_some() {
+    if env::var_os("UPDATE_GOLDEN").is_some() && version == NEWEST {
         fs::write(path, &current).expect("a writable list");
     }
     let written = fs::read_to_string(path).expect("the list");
     let [current, written] = [&current, &written].map(|text| BTreeSet::from_iter(text.lines()));
-    let differences = Vec::from_iter(current.symmetric_difference(&written));
-    assert!(differences.is_empty(), "{differences:?}");
+    let unlisted = Vec::from_iter(current.difference(&written));
+    assert!(unlisted.is_empty(), "the list lacks {unlisted:?}");
+    let unknown = Vec::from_iter(written.difference(&current));
+    assert!(unknown.is_empty() || version != NEWEST, "Redis lacks {unknown:?}");
 }
 
 /// Removes the notes, which are prose, from the key specifications of a reply to COMMAND INFO.
@@ -109,7 +126,7 @@ fn drop_notes(info: &mut Reply) {
 
 #[test]
 fn commands_are_described_as_in_redis() {
-    let Some(mut redis) = start("info") else { return };
+    let Some((mut redis, version)) = start("info") else { return };
     let mut found = BTreeSet::new();
     for spec in Spec::all() {
         let mut theirs =
@@ -131,7 +148,8 @@ fn commands_are_described_as_in_redis() {
         }
     }
     let mut intended = BTreeSet::new();
-    for (names, parts) in DIFFERENCES {
+    let newer = NEWER_DIFFERENCES.into_iter().filter(|_| version == NEWEST);
+    for (names, parts) in DIFFERENCES.into_iter().chain(newer) {
         intended.extend(
             names.split(' ').flat_map(|name| parts.split(' ').map(move |part| (name, part))),
         );

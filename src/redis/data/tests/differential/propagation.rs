@@ -51,6 +51,9 @@ fn a_small_edit_of_a_large_collection_is_a_small_command() {
         ZINCRBY z 1 9 -> ZADD z 10 9
         ZPOPMIN z -> ZREM z 1
         BLMOVE l l LEFT RIGHT 0 -> MULTI; LTRIM l 1 1999; RPUSH l 1; EXEC
+        LMOVEM l l LEFT RIGHT COUNT 2 OBO -> MULTI; LTRIM l 2 1999; RPUSH l 2 3; EXEC
+        LMOVEM l l RIGHT LEFT COUNT 2 BULK -> MULTI; LTRIM l 0 1997; LPUSH l 3 2; EXEC
+        ZMOVE z top MAX -> MULTI; ZREM z 2000; DEL top; ZADD top 2000 2000; EXEC
         LINSERT l BEFORE 500 x -> LINSERT l AFTER 499 x
         LREM l 0 1990 -> LREM l -1 1990
         PEXPIRE l 9 -> PEXPIREAT l 1009

@@ -174,6 +174,16 @@ impl Tx<'_> {
         self.wait(keys.map(|key| (key, Need::Elements(kind))), timeout_ms, Vec::new())
     }
 
+    /// Calls [`Tx::wait`] to block until a key is a list with at least `least` elements.
+    pub(crate) fn wait_for_length(
+        &mut self,
+        key: Key<'_>,
+        least: usize,
+        timeout_ms: Option<u64>,
+    ) -> bool {
+        self.wait(std::iter::once((key.bytes, Need::Length(least))), timeout_ms, Vec::new())
+    }
+
     /// Whether a blocked command is being run again although none of its keys is of this kind, for example at its
     /// timeout or by a new leader. In that case it is not an error if a key has changed its type in the meantime.
     #[inline]
@@ -295,6 +305,15 @@ impl Tx<'_> {
         if !is_whole && let Some(held) = self.tables.edited(self.db, key) {
             self.use_up((key, held), end, edit);
         }
+    }
+
+    /// Like [`Tx::put_collection`], for the result of a command such as SUNIONSTORE. It has no expiry time, and it
+    /// counts as overwriting the key unless it is empty.
+    pub(crate) fn store_result(&mut self, key: Key<'_>, head: CollectionHeader, edit: &mut Edit) {
+        if !edit.is_empty() {
+            self.notify_if_overwritten(key, Some(head.kind));
+        }
+        self.put_collection(key, (head, None), edit);
     }
 
     /// Copies the value and the expiry time of the existing key `from` to the key `to`, which may be in another

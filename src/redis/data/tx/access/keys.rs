@@ -276,6 +276,7 @@ impl Tx<'_> {
         if self.is_leaderless() {
             return self.records().set(key.bytes, value, Expiry::Never);
         }
+        self.notify_if_overwritten(key, None);
         self.put(key, value, None);
     }
 

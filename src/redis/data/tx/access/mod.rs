@@ -62,6 +62,7 @@ pub(super) mod spilling;
 pub(super) use caller::Caller;
 pub use options::{Mode, NodeInfo, Options};
 pub use outcome::{Expired, Lookups, Outcome};
+pub(crate) use publishing::Replaced;
 pub(super) use records::RecordAccess;
 pub use records::{Performed, Records};
 pub use request_state::Stop;

@@ -5,7 +5,10 @@ use super::{Mode, NEW, Tx};
 use crate::{
     command::{CommandError, Spec, Subscribe, spec::Function},
     messages::{Counts, Events, Listening, Message, Reader, Topic, keyspace},
-    store::{Key, strong::StrongDb},
+    store::{
+        Key,
+        strong::{Kind, StrongDb},
+    },
 };
 use base::{
     meter::Meter,
@@ -14,6 +17,14 @@ use base::{
 
 /// Number of patterns that can be matched in the time of one key lookup.
 const PATTERNS_PER_KEY: usize = 4;
+
+/// What a new value replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replaced {
+    Nothing,
+    OtherType,
+    SameType,
+}
 
 impl Tx<'_> {
     /// Executes a command, and publishes its keyspace notifications.
@@ -54,11 +65,44 @@ impl Tx<'_> {
         }
     }
 
-    /// Publishes the `new` notification if a key that RENAME, COPY or RESTORE is about to write exists already. Redis
-    /// deletes such a key and creates it anew. For a key that does not exist, the write itself publishes it.
-    pub(crate) fn notify_if_replaced(&mut self, key: Key<'_>) {
-        if self.options.events.has(Events::NEW) && self.tables.keys.find(self.db, key).is_some() {
+    /// Returns what RENAME, COPY or RESTORE is about to replace with a value of this kind, which is `None` for a
+    /// string. Publishes `new` if the key exists, because Redis deletes it and creates it anew. For a key that does not
+    /// exist, the write itself publishes that.
+    pub(crate) fn begin_replacing(&mut self, key: Key<'_>, kind: Option<Kind>) -> Replaced {
+        let replaced = self.replaced_by(key, kind);
+        if replaced != Replaced::Nothing {
             self.notify(NEW, key);
+        }
+        replaced
+    }
+
+    /// Publishes `overwritten` and `type_changed`, as far as they apply.
+    pub(crate) fn notify_replaced(&mut self, key: Key<'_>, replaced: Replaced) {
+        if replaced != Replaced::Nothing {
+            self.notify((Events::OVERWRITTEN, "overwritten"), key);
+        }
+        if replaced == Replaced::OtherType {
+            self.notify((Events::TYPE_CHANGED, "type_changed"), key);
+        }
+    }
+
+    /// Calls [`Tx::notify_replaced`] for a key that is about to get a value of this kind, as by SET or SUNIONSTORE.
+    #[inline(always)]
+    pub(crate) fn notify_if_overwritten(&mut self, key: Key<'_>, kind: Option<Kind>) {
+        if self.options.events.reports_overwrites() {
+            std::hint::cold_path();
+            self.notify_replaced(key, self.replaced_by(key, kind));
+        }
+    }
+
+    #[inline(never)]
+    fn replaced_by(&self, key: Key<'_>, kind: Option<Kind>) -> Replaced {
+        // Only the events need this lookup.
+        let old = self.options.events.is_on().then(|| self.tables.keys.find_header(self.db, key));
+        match old.flatten().filter(|(_, old)| old.is_visible(self.due_ms)) {
+            None => Replaced::Nothing,
+            Some((_, old)) if old.kind() == kind => Replaced::SameType,
+            Some(_) => Replaced::OtherType,
         }
     }
 

@@ -100,12 +100,21 @@ fn only_as_many_pops_are_run_again_as_there_are_elements_of_their_type() {
 }
 
 #[test]
+fn a_move_of_an_exact_number_is_run_again_only_when_the_list_is_long_enough() {
+    let leader = &mut Leader::new("RPUSH k a;BLMOVEM k j LEFT LEFT 0 EXACTLY 3 OBO");
+    assert_eq!(leader.reruns("RPUSH k b;LSET k 0 x;DEL k;SADD k a b c;DEL k;RPUSH k a b"), []);
+    assert_eq!(leader.reruns("LPUSH k c"), [0]);
+}
+
+#[test]
 fn a_key_that_becomes_a_string_is_no_error_at_a_timeout_or_for_a_new_leader() {
     for line in [
         "BLPOP k 1",
         "BLMPOP 1 2 j k LEFT",
         "BLMOVE k j LEFT LEFT 1",
+        "BLMOVEM k j LEFT LEFT 1 EXACTLY 2 OBO",
         "BRPOPLPUSH k j 1",
+        "BZMOVE k j MIN 1",
         "BZPOPMIN j k 1",
         "BZMPOP 1 1 k MIN",
         "XREAD BLOCK 1 STREAMS k $",

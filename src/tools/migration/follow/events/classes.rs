@@ -142,8 +142,8 @@ mod tests {
         for (names, letters) in [
             ("set setnx mset incrby append setbit pfadd", "$"),
             ("del unlink expire rename getdel getex restore move", "g"),
-            ("lpush brpop blmove ltrim", "l"),
-            ("zadd geoadd bzpopmin", "z"),
+            ("lpush brpop blmove lmovem blmovem ltrim", "l"),
+            ("zadd geoadd bzpopmin zmove bzmove zmovemember", "z"),
             ("xadd xgroup xgroup|create xtrim", "t"),
             ("hset hexpire", "h"),
             ("sadd smove", "s"),

@@ -28,7 +28,7 @@ const KEY_COST: usize = 64;
 /// Maximum number of distinct names of events that are remembered.
 const EVENT_NAMES_MAX: usize = 256;
 /// These events come with others, or from a read.
-const IGNORED: [&[u8]; 2] = [b"keymiss", b"new"];
+const IGNORED: [&[u8]; 4] = [b"keymiss", b"new", b"overwritten", b"type_changed"];
 
 /// What has arrived since it was last taken.
 #[derive(Default)]

@@ -75,6 +75,7 @@ pub(super) fn bitop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     if result.is_empty() {
         tx.delete(target);
     } else {
+        tx.notify_if_overwritten(target, None);
         store(tx, target, &result, None);
     }
     count(size, reply)

@@ -27,6 +27,22 @@ pub fn hyperloglog_registers(string: &[u8]) -> Option<Vec<u8>> {
     Some(registers.iter().collect())
 }
 
+/// Estimates the number of distinct `elements` as PFCOUNT would after PFADD, but returns at most `limit`.
+pub(super) fn estimate_distinct<'e>(
+    elements: impl Iterator<Item = &'e [u8]>,
+    limit: usize,
+) -> usize {
+    let (mut rest, registers, mut count) =
+        (elements.peekable(), &mut registers::Registers::new(), 0);
+    while count < limit && rest.peek().is_some() {
+        // An estimate reads all registers, so at least as many elements are added before the next one.
+        let some = rest.by_ref().take((limit - count).max(estimate::REGISTERS));
+        some.for_each(|element| registers.raise(estimate::observe(element)));
+        count = usize::try_from(estimate::count(&registers.histogram())).unwrap_or(limit);
+    }
+    count.min(limit)
+}
+
 pub(in crate::command) const ROWS: &[Spec] = rows! { HyperLogLog
     "pfadd" -2 [1 0 1 Append] "write denyoom fast" "hyperloglog"
         "PFADD key [element ...]" "Add elements to a HyperLogLog and return 1 if it has changed"

@@ -4,12 +4,11 @@ use smallvec::SmallVec;
 
 use crate::{
     command::{
-        error::CommandError,
         parse::wrong_count,
         room::Room,
         types::words::{
-            Checked, Done, NOT_POSITIVE, Reply, at_least, checked_key, checked_value, count, is,
-            key, several_to_pop, timeout, word,
+            Checked, Done, NOT_POSITIVE, Reply, at_least, checked_key, checked_value, count,
+            first_or_second, key, several_to_pop, timeout, word,
         },
     },
     store::{
@@ -46,7 +45,7 @@ pub(super) fn push<'a, const IS_LEFT: bool, const CREATES: bool>(
 }
 
 #[inline(always)]
-fn add(is_left: bool, element: &[u8], edit: &mut Edit) {
+pub(super) fn add(is_left: bool, element: &[u8], edit: &mut Edit) {
     if is_left { edit.insert(0, &[element]) } else { edit.push(&[element]) }
 }
 
@@ -142,16 +141,17 @@ pub(super) fn pop_several<'a, const BLOCKS: bool>(
     take_first(tx, keys, (is_left, Some(count_max)), wait, reply)
 }
 
+/// Parses LEFT or RIGHT.
+#[inline]
+pub(super) fn is_left(end: &[u8]) -> Checked<'static, bool> {
+    first_or_second(end, ["left", "right"])
+}
+
 pub(super) fn lmove<'a, const BLOCKS: bool>(
     tx: &mut Tx<'_>,
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let is_left = |end| {
-        Some(is(end, "left"))
-            .filter(|is_left| *is_left || is(end, "right"))
-            .ok_or(CommandError::Syntax)
-    };
     move_one(tx, args, (is_left(word(args, 3))?, is_left(word(args, 4))?), BLOCKS, reply)
 }
 

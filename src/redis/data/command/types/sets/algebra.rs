@@ -2,8 +2,11 @@
 //!
 //! An intersection iterates over the smallest set and a difference over the first one, and both look those members up
 //! in the other sets. A difference with many small sets sorts their members instead. A union sorts all members.
+//! SUNIONCARD hashes them instead, so that it can stop at its limit.
 
 use std::collections::BTreeSet;
+
+use hashbrown::HashTable;
 
 use crate::{
     command::types::words::charge_collection,
@@ -11,8 +14,9 @@ use crate::{
         error::CommandError::{self, Fixed},
         room::Room,
         types::{
+            hyperloglog,
             members::{self, Members},
-            words::{Done, Reply, at_least, checked_key, count, is, key, word},
+            words::{Done, Reply, at_least, checked_key, count, is, key},
         },
     },
     store::strong::Kind::Set,
@@ -28,6 +32,8 @@ pub(super) const DIFFERENCE: u8 = 2;
 const MEMBER_STEPS: usize = 16;
 /// The memory that a member of a reply takes while duplicates are removed.
 const MEMORY_PER_MEMBER: usize = 128;
+/// The memory that a member takes in the hash table of SUNIONCARD, while that doubles.
+const MEMORY_PER_COUNTED: usize = 64;
 
 /// SINTER, SUNION and SDIFF.
 pub(super) fn show<'a, const HOW: u8>(
@@ -65,28 +71,59 @@ pub(super) fn store<'a, const HOW: u8>(
     let (head, mut edit) = members::build(seed, Set, pairs);
     let len = edit.steps().iter().count();
     tx.meter.result()?;
-    tx.put_collection(target, (head, None), &mut edit);
+    tx.store_result(target, head, &mut edit);
     count(len, reply)
 }
 
-pub(super) fn sintercard<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+/// SINTERCARD, SUNIONCARD and SDIFFCARD.
+pub(super) fn cardinality<'a, const HOW: u8>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
     let named = at_least(args, 1, 1, "ERR numkeys should be greater than 0")?;
     if named > args.len() - 2 {
         return Err(Fixed("ERR Number of keys can't be greater than number of args"));
     }
-    let (keys, mut limit) = (args.from(2).first(named), 0);
-    for at in (2 + named..args.len()).step_by(2) {
-        if !is(word(args, at), "limit") || at + 1 == args.len() {
+    let (keys, mut options) = (args.from(2).first(named), args.from(2 + named));
+    let (mut limit, mut is_approximate) = (0, false);
+    while let Some(option) = options.get(0) {
+        if is(option, "limit") && options.len() > 1 {
+            limit = at_least(options, 1, 0, "ERR LIMIT can't be negative")?;
+            options = options.from(2);
+        } else if HOW == UNION && is(option, "approx") {
+            (is_approximate, options) = (true, options.from(1));
+        } else {
             return Err(CommandError::Syntax);
         }
-        limit = at_least(args, at + 1, 0, "ERR LIMIT can't be negative")?;
     }
     let limit = if limit == 0 { usize::MAX } else { limit };
     look_up(tx, keys)?;
-    let sets = operands::<INTERSECTION>(tx, keys);
-    let common = result::<INTERSECTION>(&sets, &tx.meter).take(limit).count();
+    let sets = operands::<HOW>(tx, keys);
+    let members = result::<HOW>(&sets, &tx.meter);
+    let len = if is_approximate {
+        hyperloglog::estimate_distinct(members, limit)
+    } else if HOW == UNION && sets.len() > 1 {
+        count_distinct(tx, members, limit)
+    } else {
+        members.take(limit).count()
+    };
     tx.meter.result()?;
-    count(common, reply)
+    count(len, reply)
+}
+
+/// Counts the distinct members, up to `limit`. This ends early if the meter is exceeded.
+fn count_distinct<'t>(tx: &Tx<'_>, members: impl Iterator<Item = &'t [u8]>, limit: usize) -> usize {
+    let (mut seen, hash) = (HashTable::new(), |member: &&[u8]| tx.key(member).hash());
+    for member in members {
+        let len = seen.len();
+        seen.entry(hash(&member), |other| *other == member, hash).or_insert(member);
+        let is_new = seen.len() > len;
+        if seen.len() == limit || (is_new && tx.meter.allocate(MEMORY_PER_COUNTED).is_err()) {
+            break;
+        }
+    }
+    seen.len()
 }
 
 fn look_up<'a>(tx: &mut Tx<'_>, keys: Args<'a>) -> Done<'a> {

@@ -59,19 +59,25 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Set
         algebra::show::<INTERSECTION>;
     "sintercard" -3 [1 0 0 Read] "readonly movablekeys" "set"
         "SINTERCARD numkeys key ... [LIMIT n]" "Count the members that all these sets have"
-        algebra::sintercard;
+        algebra::cardinality::<INTERSECTION>;
     "sinterstore" -3 [1 0 1 Overwrite, 2 -1 1 Read] "write denyoom" "set"
         "SINTERSTORE destination key [key ...]" "Store the result of SINTER and return its size"
         algebra::store::<INTERSECTION>;
     "sunion" -2 [1 -1 1 Read] "readonly" "set"
         "SUNION key [key ...]" "Return the members that any of these sets has"
         algebra::show::<UNION>;
+    "sunioncard" -3 [1 0 0 Read] "readonly movablekeys" "set"
+        "SUNIONCARD numkeys key ... [options]" "Count the members that any of these sets has; options: APPROX, LIMIT"
+        algebra::cardinality::<UNION>;
     "sunionstore" -3 [1 0 1 Overwrite, 2 -1 1 Read] "write denyoom" "set"
         "SUNIONSTORE destination key [key ...]" "Store the result of SUNION and return its size"
         algebra::store::<UNION>;
     "sdiff" -2 [1 -1 1 Read] "readonly" "set"
         "SDIFF key [key ...]" "Return the members that only the first of these sets has"
         algebra::show::<DIFFERENCE>;
+    "sdiffcard" -3 [1 0 0 Read] "readonly movablekeys" "set"
+        "SDIFFCARD numkeys key ... [LIMIT n]" "Count the members that only the first of these sets has"
+        algebra::cardinality::<DIFFERENCE>;
     "sdiffstore" -3 [1 0 1 Overwrite, 2 -1 1 Read] "write denyoom" "set"
         "SDIFFSTORE destination key [key ...]" "Store the result of SDIFF and return its size"
         algebra::store::<DIFFERENCE>;

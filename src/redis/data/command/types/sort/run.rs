@@ -67,7 +67,7 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
     };
     let mut edit = Edit::new();
     values.for_each(|value| edit.push(&[value.unwrap_or_default()]));
-    tx.put_collection(target, (CollectionHeader::plain(Kind::List), None), &mut edit);
+    tx.store_result(target, CollectionHeader::plain(Kind::List), &mut edit);
     count(len, reply)
 }
 

@@ -15,6 +15,8 @@ use crate::{
 use base::proto::Args;
 
 pub(crate) const NOT_A_FLOAT: CommandError<'static> = Fixed("ERR value is not a valid float");
+pub(super) const XX_AND_NX: CommandError<'static> =
+    Fixed("ERR XX and NX options at the same time are not compatible");
 
 /// The options of ZADD.
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,7 +52,7 @@ impl Options {
         if words == 0 || words % 2 == 1 {
             Err(CommandError::Syntax)
         } else if self.only_new && self.only_existing {
-            Err(Fixed("ERR XX and NX options at the same time are not compatible"))
+            Err(XX_AND_NX)
         } else if conditions.into_iter().filter(|is_given| *is_given).count() > 1 {
             Err(Fixed("ERR GT, LT, and/or NX options at the same time are not compatible"))
         } else if self.increments && words > 2 {
@@ -62,7 +64,7 @@ impl Options {
 
     /// Returns the new score of a member, or `None` if a condition is not met.
     #[inline]
-    fn decide(self, old: Option<f64>, given: f64) -> Checked<'static, Option<f64>> {
+    pub(super) fn decide(self, old: Option<f64>, given: f64) -> Checked<'static, Option<f64>> {
         let Some(old) = old else { return Ok((!self.only_existing).then_some(given)) };
         match if self.increments { old + given } else { given } {
             _ if self.only_new => Ok(None),
@@ -90,7 +92,8 @@ pub(super) fn zadd<'a, const INCREMENTS: bool>(
     add(tx, key(tx, args, 1)?, options, &mut members, reply)
 }
 
-/// Executes ZADD with parsed arguments. A repeated member sees the score that its earlier occurrence gave it.
+/// Executes ZADD with parsed arguments.
+#[inline]
 pub(crate) fn add<'a>(
     tx: &mut Tx<'_>,
     key: Key<'_>,
@@ -98,6 +101,23 @@ pub(crate) fn add<'a>(
     members: &mut [(&[u8], f64)],
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
+    let (counted, last) = set_scores(tx, key, options, members)?;
+    match last {
+        _ if !options.increments => return count(counted, reply),
+        Some(score) => score::write(score, reply),
+        None => reply.not_set(),
+    }
+    Ok(())
+}
+
+/// Adds members or changes their scores. A repeated member sees the score that its earlier occurrence gave it. Returns
+/// the number that ZADD counts, and the new score of the last member, if it has met the conditions.
+pub(super) fn set_scores(
+    tx: &mut Tx<'_>,
+    key: Key<'_>,
+    options: Options,
+    members: &mut [(&[u8], f64)],
+) -> Checked<'static, (usize, Option<f64>)> {
     members.sort_by_key(|(member, _)| *member);
     let (set, batch) = (SortedSet::to_change(tx, key)?, &mut Batch::default());
     let (mut counted, mut last) = (0_usize, None);
@@ -125,18 +145,18 @@ pub(crate) fn add<'a>(
         batch.write(set, edit);
         tx.edit(key, head, edit);
     }
-    match last {
-        _ if !options.increments => return count(counted, reply),
-        Some(score) => score::write(score, reply),
-        None => reply.not_set(),
-    }
-    Ok(())
+    Ok((counted, last))
 }
 
 pub(super) fn zrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (key, mut members) = (key(tx, args, 1)?, SmallVec::<_, 4>::from_iter(args.from(2).iter()));
     members.sort_unstable();
     members.dedup();
+    count(remove(tx, key, &members)?, reply)
+}
+
+/// Removes distinct members. Returns how many of them existed.
+pub(super) fn remove(tx: &mut Tx<'_>, key: Key<'_>, members: &[&[u8]]) -> Checked<'static, usize> {
     let (set, batch, mut removed) =
         (SortedSet::to_change(tx, key)?, &mut Batch::default(), 0_usize);
     for member in members {
@@ -148,5 +168,5 @@ pub(super) fn zrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (head, edit) = (set.head(), &mut Edit::new());
     batch.write(set, edit);
     tx.edit(key, head, edit);
-    count(removed, reply)
+    Ok(removed)
 }

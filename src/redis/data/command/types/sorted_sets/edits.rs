@@ -213,7 +213,7 @@ pub(crate) fn store<'a>(
     (len, (head, mut edit)): (usize, (CollectionHeader, Edit)),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    tx.put_collection(key, (head, None), &mut edit);
+    tx.store_result(key, head, &mut edit);
     count(len, reply)
 }
 

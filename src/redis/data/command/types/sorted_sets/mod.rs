@@ -23,6 +23,7 @@ mod edits;
 
 mod adding;
 mod combining;
+mod moving;
 mod popping;
 mod prefetch;
 mod propagation;
@@ -135,6 +136,16 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { SortedSet
     "bzmpop" -5 [2 0 0 Take] "write blocking movablekeys" "sortedset"
         "BZMPOP seconds numkeys key ... MIN|MAX" "Wait until one of the sets exists, then ZMPOP"
         popping::pop_several::<true>;
+    "zmove" -4 [1 0 1 Take, 2 0 1 Change] "write denyoom" "sortedset"
+        "ZMOVE source destination which [COUNT n]"
+        "Move members and return them; which is MIN, MAX or BYSCORE min max"
+        moving::zmove;
+    "bzmove" -5 [1 0 1 Take, 2 0 1 Change] "write denyoom blocking" "sortedset"
+        "BZMOVE source destination MIN|MAX seconds ..." "Wait until the source exists, then ZMOVE"
+        moving::bzmove;
+    "zmovemember" -6 [1 0 1 Take, 2 0 1 Change] "write denyoom" "sortedset"
+        "ZMOVEMEMBER from to MEMBERS n member ..." "Move these members and return them; options: NX, XX"
+        moving::zmovemember;
     "zunion" -3 [1 0 0 Read] "readonly movablekeys" "sortedset"
         "ZUNION numkeys key ... [options]" "Return the members of any set; options: WEIGHTS, AGGREGATE, WITHSCORES"
         |tx, args, reply| combine(tx, args, (Union, Output::Reply), reply);

@@ -207,12 +207,26 @@ fn shown(command: &Words) -> String {
 
 /// Runs the commands of one type, in RESP2, in RESP3, and with all values cold.
 pub(crate) fn check(forms: &Forms) {
+    check_against(forms, Server::start_recent);
+}
+
+/// Like [`check`], for commands that Redis 8.8 lacks. Their replies are compared only if the server has them, and
+/// otherwise by the repository's `tests/node/dialogues/moves_and_counts.txt`.
+pub(crate) fn check_newer(forms: &Forms) {
+    check_against(forms, |name| {
+        let mut redis = Server::start_recent(name)?;
+        let has_them = !redis.ask(&[words("ZMOVE a b MIN")]).starts_with("-");
+        has_them.then_some(redis)
+    });
+}
+
+fn check_against(forms: &Forms, start_redis: fn(&str) -> Option<Server>) {
     let count = std::env::var("QUORATE_DIFFERENTIAL")
         .map_or(REQUESTS, |text| text.parse().expect("a number of requests"));
     for (seed, version, style) in [(2, 2, Style::Resp), (3, 3, Style::Resp3), (4, 2, Style::Resp)] {
         let (host, rng) = (Host::new(4, seed), &mut Rng::new(seed));
         let mut host = if seed == 4 { host.cold() } else { host };
-        let mut redis = Server::start_recent(&format!("{}{seed}", forms.name));
+        let mut redis = start_redis(&format!("{}{seed}", forms.name));
         redis.iter_mut().for_each(|redis| drop(redis.ask(&[words(&format!("HELLO {version}"))])));
         let mut replica = Replica::start(&format!("{}{seed}", forms.name));
         if let Some(replica) = &mut replica {

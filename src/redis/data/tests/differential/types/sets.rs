@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::rng::Rng;
 
-use super::{Forms, check, of};
+use super::{Forms, check, check_newer, of};
 use crate::{
     host::{Ask, Host, Words},
     server::Reply,
@@ -19,6 +19,8 @@ const COMMANDS: &str = "SADD <k> <m> [m*];SADD <k> <n> [n*];SADD <k> <n> [n*];SA
     SMEMBERS <k>;SADD one more;SPOP one [few];SRANDMEMBER <k> <all>;SSCAN <k> <cursor> COUNT 9999 [scan];DEL <k>;\
     SINTER <k> [key];SUNION <k> [key];SDIFF <k> [key];SINTERCARD <keys> [limit];\
     SINTERSTORE <k> <k> [key];SUNIONSTORE <k> <k> <k> [key];SDIFFSTORE <k> <k> [key]";
+const COUNTS: &str = "SADD <k> <m> [m*];SADD <k> <n> [n*];SREM <k> <m> [m*];DEL <k>;SUNIONCARD <keys> [limit];\
+    SUNIONCARD <keys> [limit] APPROX [limit];SDIFFCARD <keys> [limit]";
 
 fn word(name: &str, rng: &mut Rng) -> String {
     match name {
@@ -186,6 +188,17 @@ fn replies_without_bounds_are_refused() {
 
 mod slow {
     use super::*;
+
+    #[test]
+    fn counts_of_sets_are_those_of_redis() {
+        check_newer(&Forms {
+            name: "set-counts",
+            commands: COUNTS,
+            word,
+            level,
+            whole: "SMEMBERS <k>",
+        });
+    }
 
     #[test]
     fn sets_are_those_of_redis() {

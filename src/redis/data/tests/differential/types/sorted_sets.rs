@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::rng::Rng;
 
-use super::{Forms, check, of};
+use super::{Forms, check, check_newer, of};
 use crate::{
     host::{Ask, Host, Words},
     server::{Reply, Server},
@@ -31,6 +31,9 @@ const BY_NAME: &str = "ZADD <k> <tie> [tie*];ZADD <k> <tie> [tie*];ZADD <k> <tie
     ZRANK <k> <m>;ZRANGE <k> <name> <name> BYLEX [range];ZRANGEBYLEX <k> <name> <name> [range];\
     ZREVRANGEBYLEX <k> <name> <name> [range];ZRANGESTORE <k> <k> <name> <name> BYLEX [range];\
     ZLEXCOUNT <k> <name> <name>;ZREMRANGEBYLEX <k> <name> <name>";
+const MOVES: &str = "ZADD <k> <pair> [pair*];ZADD <k> <pair> [pair*];ZADD <k> <tie> [tie*];ZSCORE <k> <m>;\
+    ZMOVE <k> <k> <end> [pop];ZMOVE <k> <k> BYSCORE <cut> <cut> [pop];BZMOVE <k> <k> <end> <seconds> [pop];\
+    ZMOVEMEMBER <k> <k> [condition] <members> [condition];ZMOVEMEMBER <k> <k> <members>";
 
 fn word(name: &str, rng: &mut Rng) -> String {
     let choices = match name {
@@ -44,6 +47,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "combine" => {
             "WITHSCORES|withscores|AGGREGATE MIN|aggregate max|AGGREGATE sum|AGGREGATE count|AGGREGATE x|LIMIT 1"
         }
+        "condition" => "NX|nx|XX|xx|GT",
         "count" => "0|1|2|5|100|-1|x|9223372036854775807",
         "cut" => "-inf|+inf|(inf|(-inf|inf|0|-0|(0|(-0|1.5|x|nan|((1",
         "end" => "MIN|min|MAX|max|MAX|up",
@@ -51,6 +55,11 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "key" => "<k>",
         "keys" => "1 <k>|2 <k> <k>|3 <k> <k> <k>|0|x <k>|9 <k>",
         "limit" => "LIMIT <count>|limit 3|WITHSCORES",
+        "members" if rng.below(4) > 0 => {
+            let len = [1, 3, 200][rng.below(3) as usize];
+            return format!("MEMBERS {len}{}", " <m>".repeat(len));
+        }
+        "members" => "members <count> <m> [m]|MEMBERS 1 NX|<m>",
         "name" => "-|-|+|+|[|(|m1|+x|-\0|+\0x",
         "none" => "0|x|-9223372036854775808",
         "odd" => "<score>|<score>|<score>|inf|-inf|nan|x||1e999|1e-999|+1|1.|.5|nx",
@@ -224,6 +233,12 @@ fn a_set_becomes_large_where_redis_does_and_keeps_its_expiry() {
 
 mod slow {
     use super::*;
+
+    #[test]
+    fn moves_between_sorted_sets_are_those_of_redis() {
+        let whole = "ZRANGE <k> 0 -1 WITHSCORES";
+        check_newer(&Forms { name: "sorted-moves", commands: MOVES, word, level, whole });
+    }
 
     #[test]
     fn sorted_sets_are_those_of_redis() {
