@@ -260,8 +260,8 @@ impl MemoryLog {
 }
 
 impl Storage for MemoryLog {
-    fn save_milestone(&mut self, milestone: log::Milestone) {
-        self.had_shards |= milestone == log::Milestone::Shards;
+    fn save_milestone(&mut self, reached: log::Reached) {
+        self.had_shards |= reached.milestone == log::Milestone::Shards;
     }
 
     fn is_idle(&self) -> bool {

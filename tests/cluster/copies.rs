@@ -544,8 +544,8 @@ mod slow {
         flipped[good.len() / 2] ^= 1;
         refused(&["restore", &write("flip", &flipped), "--data", &path("new")], 2, "damaged");
         let mut newer = good;
-        newer[8] = 12;
-        refused(&["restore", &write("newer", &newer), "--data", &path("new")], 2, "in format 12");
+        newer[8] = 14;
+        refused(&["restore", &write("newer", &newer), "--data", &path("new")], 2, "in format 14");
         // A node's own checkpoint is not all of its data.
         assert_eq!(nodes.client(0).ask("SAVE"), "OK");
         let checkpoint = files(&nodes.directory(0), "checkpoint-").remove(0).display().to_string();

@@ -106,10 +106,10 @@ fn a_newer_format_is_refused() {
     let identity = nodes.directory(0).join("identity");
     let text = fs::read_to_string(&identity).expect("an identity");
     let (lines, _) = text.rsplit_once("checksum").expect("a checksum");
-    let newer = lines.replacen("identity 11", "identity 12", 1);
+    let newer = lines.replacen("identity 11", "identity 13", 1);
     let newer = format!("{newer}checksum {:016x}\n", xxh3_64(newer.as_bytes()));
     fs::write(&identity, newer).expect("it is there");
-    let parts = ["identity: in format 12; this version of quorate reads formats 1 to 11"];
+    let parts = ["identity: in format 13; this version of quorate reads formats 1 to 12"];
     expect_refusal(&quorate(&nodes.args(0)), 2, &parts);
     let join = ["--join".to_owned(), format!("localhost:{}", free_ports(1)[0])];
     expect_refusal(&quorate(&[&nodes.args(0)[..], &join].concat()), 2, &parts);

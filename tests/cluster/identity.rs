@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use base::members::Members;
-use log::{Disk as _, Home, Milestone, Mode, OpenError, Report};
+use log::{Disk as _, Home, Milestone, Mode, OpenError, Reached, Report};
 use memory_disk::{Fate, InjectedFault, MemoryDisk};
 
 use super::formats::unpack;
@@ -67,9 +67,21 @@ fn only_a_directory_that_has_had_raft_records_misses_its_log() {
         (Milestone::Shards, Milestone::Shards),
         (Milestone::Raft, Milestone::Shards),
     ] {
-        log::save_milestone(&mut disk, saved).unwrap();
+        log::save_milestone(&mut disk, Reached { milestone: saved, ..Reached::default() }).unwrap();
         assert_eq!(open(&mut disk, &home).unwrap().0.milestone, kept);
         assert!(!log::is_unused(&mut disk) && log::lacks_log(&mut disk));
+    }
+}
+
+#[test]
+fn a_directory_keeps_the_format_of_extended_streams() {
+    let mut disk = load("shard-directory");
+    let home = Home::read(&mut disk).unwrap();
+    for has_extended_streams in [true, false] {
+        let reached = Reached { milestone: Milestone::Raft, has_extended_streams };
+        log::save_milestone(&mut disk, reached).unwrap();
+        assert_eq!(open(&mut disk, &home).unwrap().0.milestone, Milestone::Shards);
+        assert!(has_format(&disk, 12));
     }
 }
 

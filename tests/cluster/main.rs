@@ -55,6 +55,7 @@ mod node_address;
 mod old_numbers;
 mod pages;
 mod partial_restores;
+mod producers;
 mod rdb_files;
 mod recorded;
 mod redis_crate;

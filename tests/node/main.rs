@@ -49,6 +49,7 @@ mod mover_search;
 mod moves;
 mod moving_levels;
 mod neighbours;
+mod new_commands;
 mod old_numbers;
 mod old_peers;
 mod outages;

@@ -10,7 +10,7 @@ use crate::{
     oracle::{self, Failure, Kind, Observed, Replica, convergence, digest, recovery},
 };
 use base::record::{Db, Version};
-use data::store::strong::has_deadline;
+use data::store::strong::{has_deadline, is_extended};
 use node::{Node, own_status};
 
 /// Number of nodes whose history is checked.
@@ -574,7 +574,11 @@ impl World<'_> {
     /// Returns a member and the key of one of its hashes that has expiring or expired fields, if there is one.
     fn expiring_hash(&self) -> Option<(usize, String)> {
         self.members().find_map(|(id, node)| {
-            let (_, record) = node.tables().keys.records().find(|(_, it)| has_deadline(it))?;
+            let (_, record) = node
+                .tables()
+                .keys
+                .records()
+                .find(|(_, it)| has_deadline(it) && !is_extended(it))?;
             Some((id, String::from_utf8_lossy(record.key).into_owned()))
         })
     }

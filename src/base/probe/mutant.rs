@@ -759,6 +759,9 @@ named! {
         ForgetsScriptReads => "forgets_script_reads",
         /// A client that caches keys is not told to drop a relayed reply for whose keys it will get no invalidations.
         TrustsRelayedReads => "trusts_relayed_reads",
+        // Streams.
+        /// XADD adds an entry although its producer has sent the idempotent ID before.
+        AddsDuplicate => "adds_duplicate",
     }
 }
 

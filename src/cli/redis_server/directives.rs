@@ -56,7 +56,7 @@ const IGNORED: &str = "\
     replica-ignore-disk-write-errors sanitize-dump-payload server-cpulist server_cpulist set-proc-title \
     shutdown-on-sigint shutdown-on-sigterm shutdown-timeout slave-announce-ip slave-announce-port \
     slot-migration-max-failover-repl-bytes slowlog-entry-max-argc slowlog-entry-max-string-len socket-mark-id \
-    stream-idmp-duration stream-idmp-maxsize syslog-enabled syslog-facility syslog-ident \
+    syslog-enabled syslog-facility syslog-ident \
     tcp-backlog tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file \
     tls-client-key-file-pass tls-cluster tls-dh-params-file tls-prefer-server-ciphers tls-replication \
     tls-session-cache-size tls-session-cache-timeout tls-session-caching use-exit-on-panic \
@@ -149,6 +149,9 @@ fn unsupported(name: &str) -> Option<Kind> {
             "use join to add a member, or `quorate import --follow` to copy a Redis",
         ),
         "sentinel" => (None, "give the nodes a sentinel-port"),
+        "stream-idmp-duration" | "stream-idmp-maxsize" => {
+            (Some("100"), "set it for each stream with XCFGSET")
+        }
         "unixsocketgroup" => (Some(""), "give the socket's folder that group and the setgid bit"),
         _ => return None,
     };

@@ -217,7 +217,8 @@ impl<'a> Writer<'a> {
             },
             Change::Put { db, record } => {
                 self.expires_fields |= record.is_collection
-                    && Collection::packed(&record).is_some_and(|it| it.head.deadline.is_some());
+                    && Collection::packed(&record)
+                        .is_some_and(|it| it.head.deadline.is_some() && !it.head.is_extended);
                 put(&record, self.in_db(db))?;
             }
             Change::Splice { db, key, offset, bytes, .. } => {
@@ -226,8 +227,8 @@ impl<'a> Writer<'a> {
             Change::Swap { db, other, .. } => {
                 self.commands.begin(&[b"SWAPDB"], 2).number(db.number()).number(other.number());
             }
-            // The deadline of a hash only schedules the edits that remove its expired fields.
-            Change::Deadline { .. } => self.expires_fields = true,
+            // A deadline only schedules the edits that remove what has expired.
+            Change::Deadline { is_of_stream, .. } => self.expires_fields |= !is_of_stream,
             Change::Following { .. } | Change::ShardState { .. } | Change::User { .. } => {}
         }
         Some(())

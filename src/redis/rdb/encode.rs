@@ -5,9 +5,9 @@
 use super::{
     output::{Output, Size, number, string},
     packed::{Listpack, ziplist},
-    receiver::{Dialect, Receiver},
+    receiver::{Dialect, Feature, Receiver},
     streams::SAME_FIELDS,
-    value::{Group, Id, Stream, Value},
+    value::{Consumer, Group, Id, Pending, Stream, Value},
 };
 
 /// A listpack node of a stream ends at this many entries or bytes, which are Redis' defaults.
@@ -22,6 +22,8 @@ const LIST_NODE_SIZE: usize = 8192;
 pub enum Encoding {
     /// A hash in which a field expires, with the earliest time of a field.
     ExpiringHash(Dialect, u64),
+    /// A stream with its producers and, if the receiver has them, its released entries.
+    ExtendedStream(Receiver),
     Hash,
     List,
     Module,
@@ -42,10 +44,32 @@ impl Encoding {
         earliest_ms.map_or(Self::Hash, |earliest_ms| Self::ExpiringHash(dialect, earliest_ms))
     }
 
+    /// Returns the encoding of a stream. One that [is extended](Stream::is_extended) loses its producers if the
+    /// receiver lacks them. Where released entries are lacking, they belong to the consumer with the empty name.
+    pub fn of_stream(receiver: Receiver, is_extended: bool) -> Self {
+        if is_extended && receiver.has(Feature::Producers) {
+            Self::ExtendedStream(receiver)
+        } else {
+            Self::Stream(receiver)
+        }
+    }
+
+    /// Whether a stream ends with its producers.
+    pub const fn has_producers(self) -> bool {
+        matches!(self, Self::ExtendedStream(_))
+    }
+
+    /// Whether each group of a stream ends with the IDs of its released entries.
+    pub fn has_released(self) -> bool {
+        matches!(self, Self::ExtendedStream(receiver) if receiver.has(Feature::ReleasedEntries))
+    }
+
     pub fn code(self) -> u8 {
         match self {
             Self::ExpiringHash(Dialect::Redis, _) => 24,
             Self::ExpiringHash(Dialect::Valkey, _) => 22,
+            Self::ExtendedStream(_) if self.has_released() => 27,
+            Self::ExtendedStream(_) => 26,
             Self::Hash => 4,
             Self::List => 1,
             Self::Module => 7,
@@ -66,6 +90,8 @@ impl Encoding {
         match self {
             Self::ExpiringHash(Dialect::Redis, _) => 12,
             Self::ExpiringHash(Dialect::Valkey, _) => 80,
+            Self::ExtendedStream(_) if self.has_released() => 14,
+            Self::ExtendedStream(_) => 13,
             Self::Stream(receiver) if receiver.is_before_redis_7() => 9,
             Self::Stream(receiver) if receiver.has_active_times() => 11,
             Self::Stream(_) => 10,
@@ -111,7 +137,7 @@ pub(super) fn value(value: &Value, receiver: Receiver, out: &mut Vec<u8>) -> u16
         Value::Module(_) => Encoding::Module,
         Value::Set(_) => Encoding::Set,
         Value::SortedSet(..) => Encoding::SortedSet,
-        Value::Stream(_) => Encoding::Stream(receiver),
+        Value::Stream(all) => Encoding::of_stream(receiver, all.is_extended()),
         Value::String(_) => Encoding::String,
     };
     out.push(encoding.code());
@@ -130,7 +156,7 @@ pub(super) fn value(value: &Value, receiver: Receiver, out: &mut Vec<u8>) -> u16
             members.iter().zip(scores).for_each(|(member, score)| scored(member, *score, out));
         }
         Value::Module(value) => value.write(out),
-        Value::Stream(all) => stream(all, receiver, out),
+        Value::Stream(all) => stream(all, (encoding, receiver), out),
         Value::String(value) => string(value, out),
     }
     encoding.version()
@@ -166,21 +192,53 @@ pub fn list_node_len(sizes: impl Iterator<Item = usize>) -> usize {
     len_within(sizes.take(LIST_NODE_ELEMENTS), LIST_NODE_SIZE)
 }
 
-fn stream(stream: &Stream, receiver: Receiver, out: &mut Vec<u8>) {
-    let Stream { entries, fields, last, deleted_max, added, groups } = stream;
+fn stream(stream: &Stream, (encoding, receiver): (Encoding, Receiver), out: &mut Vec<u8>) {
+    let Stream { entries, fields, last, deleted_max, added, groups, producers } = stream;
     let (mut nodes, mut rest) = (Vec::new(), &entries[..]);
     while !rest.is_empty() {
         let sizes = rest.iter().map(|(_, some)| fields.range(some.clone()).map(<[u8]>::len).sum());
         nodes.extend(rest.split_off(..node_len(sizes)));
     }
-    Encoding::Stream(receiver).begin(nodes.len(), out);
+    encoding.begin(nodes.len(), out);
     for entries in nodes {
         node(entries.iter().map(|(id, some)| (*id, fields.pairs(some.clone()))), receiver, out);
     }
     let first = entries.first().map_or((0, 0), |(id, _)| *id);
     summary((entries.len() as u64, *added), [*last, first, *deleted_max], receiver, out);
     number(groups.len() as u64, out);
-    groups.iter().for_each(|one| whole_group(one, receiver, out));
+    groups.iter().for_each(|one| whole_group(one, (encoding, receiver), out));
+    if encoding.has_producers() {
+        begin_producers((producers.duration_s, producers.ids_max), producers.all.len(), out);
+        for one in &producers.all {
+            producer(&one.name, one.ids.iter().map(|(name, entry)| (&name[..], *entry)), out);
+        }
+        end_producers((producers.added, producers.duplicates), out);
+    }
+}
+
+/// Writes what precedes the `count` producers of a stream.
+pub fn begin_producers((duration_s, ids_max): (u64, u64), count: usize, out: &mut impl Output) {
+    [duration_s, ids_max, count as u64].into_iter().for_each(|one| number(one, out));
+}
+
+/// Writes a producer. `ids` are its idempotent IDs with those of their entries, the oldest first.
+pub fn producer<'a>(
+    name: &[u8],
+    ids: impl ExactSizeIterator<Item = (&'a [u8], Id)>,
+    out: &mut impl Output,
+) {
+    string(name, out);
+    number(ids.len() as u64, out);
+    for (name, entry) in ids {
+        string(name, out);
+        id(entry, out);
+    }
+}
+
+/// Writes what follows the producers of a stream.
+pub fn end_producers((added, duplicates): (u64, u64), out: &mut impl Output) {
+    number(added, out);
+    number(duplicates, out);
 }
 
 /// Returns how many entries go into the next node of a stream, given the sizes of the remaining entries.
@@ -261,18 +319,30 @@ pub fn summary((len, added): (u64, u64), ids: [Id; 3], receiver: Receiver, out: 
     number(added, out);
 }
 
-fn whole_group(whole: &Group, receiver: Receiver, out: &mut Vec<u8>) {
-    let Group { name, last, read, consumers, pending: all } = whole;
+fn whole_group(whole: &Group, (encoding, receiver): (Encoding, Receiver), out: &mut Vec<u8>) {
+    let Group { name, last, read, consumers, pending: all, released } = whole;
     group(name, (*last, *read), all.len(), receiver, out);
-    let mut owned = vec![Vec::new(); consumers.len()];
-    for one in all {
-        pending(one.id, (one.delivered_ms, one.deliveries), out);
-        owned.get_mut(one.consumer).into_iter().for_each(|ids| ids.push(raw_id(one.id)));
+    let nameless = Consumer::default();
+    let mut owners = Vec::from_iter(consumers.iter().map(|one| (one, Vec::new())));
+    for Pending { id, consumer, delivered_ms, deliveries } in all.iter().copied() {
+        pending(id, (delivered_ms, deliveries), out);
+        owners.get_mut(consumer).into_iter().for_each(|(_, ids)| ids.push(raw_id(id)));
     }
-    number(consumers.len() as u64, out);
-    for (one, ids) in consumers.iter().zip(owned) {
+    let released = Vec::from_iter(released.iter().copied().map(raw_id));
+    if !encoding.has_released() && !released.is_empty() {
+        match owners.iter_mut().find(|(one, _)| one.name.is_empty()) {
+            Some((_, ids)) => ids.extend(&released),
+            None => owners.insert(0, (&nameless, released.clone())),
+        }
+    }
+    number(owners.len() as u64, out);
+    for (one, ids) in owners {
         consumer(&one.name, (one.seen_ms, one.active_ms), ids.len(), receiver, out);
         out.put(ids.as_flattened());
+    }
+    if encoding.has_released() {
+        number(released.len() as u64, out);
+        out.put(released.as_flattened());
     }
 }
 

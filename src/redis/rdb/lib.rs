@@ -50,7 +50,9 @@ pub use module::{ModuleField, ModuleValue};
 pub use newest::Newest;
 pub use payload::{BadPayload, dump, dump_for, load, seal};
 pub use receiver::{Dialect, Feature, Receiver};
-pub use value::{Consumer, Expiries, Group, Id, Pending, Stream, Strings, Value};
+pub use value::{
+    Consumer, Expiries, Group, Id, Pending, Producer, Producers, Stream, Strings, Value,
+};
 
 use std::io::{self, BufRead, Read as _};
 

@@ -32,7 +32,7 @@ pub fn dump(value: &Value) -> Vec<u8> {
 }
 
 /// Serializes a value for RESTORE at `receiver`. The fields of a hash keep their expiry times, even if the receiver
-/// refuses it for that.
+/// refuses it for that. A stream has only what the receiver can load.
 #[must_use]
 pub fn dump_for(receiver: Receiver, value: &Value) -> Vec<u8> {
     let mut payload = Vec::new();

@@ -7,6 +7,8 @@
 //! | Redis 7.2, Valkey 7.2 | 11 | the time at which a consumer was active |
 //! | Redis 7.4 | 12 | hash fields that expire |
 //! | Valkey 9.0 | 80 | the same, in another encoding |
+//! | Redis 8.6 | 13 | the idempotent producers of streams |
+//! | Redis 8.8 | 14 | pending entries that XNACK has released |
 
 use std::fmt;
 
@@ -25,6 +27,8 @@ pub enum Dialect {
 pub enum Feature {
     FieldExpiry,
     Functions,
+    Producers,
+    ReleasedEntries,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -40,7 +44,8 @@ impl Receiver {
     pub const ANY_REDIS: Self = Self::since(Dialect::Redis, [7, 0, 0]);
     pub const ANY_VALKEY: Self = Self::since(Dialect::Valkey, [7, 2, 0]);
     /// A server that reads all that quorate stores, as quorate itself does.
-    pub const RECENT_REDIS: Self = Self::since(Dialect::Redis, [7, 4, 0]);
+    pub const RECENT_REDIS: Self = Self::since(Dialect::Redis, [8, 8, 0]);
+    pub const ANY_REDIS_8: Self = Self::since(Dialect::Redis, [8, 0, 0]);
     pub const REDIS_6_2: Self = Self::exactly(Dialect::Redis, [6, 2, 0]);
     pub const REDIS_7_0: Self = Self::exactly(Dialect::Redis, [7, 0, 0]);
 
@@ -124,6 +129,10 @@ impl Receiver {
             (Feature::FieldExpiry, Dialect::Redis) => [7, 4, 0],
             (Feature::FieldExpiry, Dialect::Valkey) => [9, 0, 0],
             (Feature::Functions, Dialect::Redis | Dialect::Valkey) => [7, 0, 0],
+            (Feature::Producers, Dialect::Redis) => [8, 6, 0],
+            (Feature::ReleasedEntries, Dialect::Redis) => [8, 8, 0],
+            // No release of Valkey has them.
+            (Feature::Producers | Feature::ReleasedEntries, Dialect::Valkey) => [u16::MAX; 3],
         }
     }
 }

@@ -9,10 +9,10 @@
 //!       pending entries, each: id, time, deliveries
 //!       consumers, each: name, time seen; from 21: time active; the ids of its pending entries
 //!       from 27: the ids that were released by XNACK
-//!   from 26: the state with which XADD drops duplicate messages
+//!   from 26: seconds and number of idempotent ids to keep
+//!       producers, each: name; its idempotent ids, each: name, id of the entry
+//!       number of idempotent ids added, and of duplicates
 //! ```
-//! That deduplication state is discarded. Entries released by XNACK have no consumer, so they are assigned to one with
-//! an empty name.
 
 use std::{
     io::{self, BufRead},
@@ -22,19 +22,14 @@ use std::{
 use super::{
     decoder::Decoder,
     input::Input,
-    layout::{SkippedPart, skip},
     packed::{Item, Items, Packing},
-    value::{Consumer, Group, Id, PART_COST, Pending, Stream, Value},
+    value::{Consumer, Group, Id, PART_COST, Pending, Producer, Producers, Stream, Value},
 };
 
 const DELETED: i64 = 1;
 pub(super) const SAME_FIELDS: i64 = 2;
-/// The placeholder for the consumer of a pending entry, until the entry is found in a consumer's list.
-const NOBODY: usize = usize::MAX;
-const PRODUCERS: SkippedPart = SkippedPart::Each(&[
-    SkippedPart::Text,
-    SkippedPart::Each(&[SkippedPart::Text, SkippedPart::Numbers(2)]),
-]);
+/// The placeholder for the consumer of a pending entry, until the entry is found in a list of IDs.
+const UNLISTED: usize = Pending::NOBODY - 1;
 
 pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Stream> {
     // While the entries are read, `stream.last` is the ID of the newest one.
@@ -81,9 +76,31 @@ pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Resul
         Ok(())
     })?;
     if code >= 26 {
-        skip(from.input, &[SkippedPart::Numbers(2), PRODUCERS, SkippedPart::Numbers(2)])?;
+        stream.producers = producers(from)?;
     }
     Ok(stream)
+}
+
+fn producers<R: BufRead>(from: &mut Decoder<'_, R>) -> io::Result<Producers> {
+    let (duration_s, ids_max, mut all) = (from.input.number()?, from.input.number()?, Vec::new());
+    if !Producers::DURATIONS_S.contains(&duration_s) || !Producers::SIZES.contains(&ids_max) {
+        return Err(from.malformed());
+    }
+    from.each(|from| {
+        let mut producer = Producer { name: from.string()?.to_vec(), ids: Vec::new() };
+        from.each(|from| {
+            let recorded = (from.string()?.to_vec(), id(from.input)?);
+            producer.ids.extend(from.grow(PART_COST).then_some(recorded));
+            Ok(())
+        })?;
+        // Redis also writes a producer whose IDs have all expired.
+        if from.grow(PART_COST) && !producer.ids.is_empty() {
+            all.push(producer);
+        }
+        Ok(())
+    })?;
+    let (added, duplicates) = (from.input.number()?, from.input.number()?);
+    Ok(Producers { duration_s, ids_max, all, added, duplicates })
 }
 
 /// Estimates `entries-read` for a group whose last ID is `id`, in an old format that does not store it. Only the
@@ -140,7 +157,7 @@ fn group<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Group> {
         let (id, delivered_ms) = (raw_id(from.input.array()?), time(from.input)?.unwrap_or(0));
         let pending = Pending {
             id,
-            consumer: NOBODY,
+            consumer: UNLISTED,
             delivered_ms,
             deliveries: from.input.number()?.min(i64::MAX as u64),
         };
@@ -153,7 +170,7 @@ fn group<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Group> {
     from.each(|from| {
         let (name, seen_ms) = (from.name()?, time(from.input)?.unwrap_or(0));
         let active_ms = if code >= 21 { time(from.input)? } else { Some(seen_ms) };
-        claim(from, &mut group.pending, group.consumers.len())?;
+        claim(from, &mut group.pending, group.consumers.len(), |_| {})?;
         group.consumers.extend(from.grow(PART_COST).then_some(Consumer {
             name,
             seen_ms,
@@ -162,31 +179,35 @@ fn group<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Group> {
         Ok(())
     })?;
     if code >= 27 {
-        let nameless = group.consumers.iter().position(|consumer| consumer.name.is_empty());
-        let count = group.consumers.len();
-        claim(from, &mut group.pending, nameless.unwrap_or(count))?;
-        if group.pending.iter().any(|pending| pending.consumer == count) {
-            group.consumers.push(Consumer::default());
-        }
+        claim(from, &mut group.pending, Pending::NOBODY, |pending| {
+            pending.delivered_ms = 0;
+            group.released.push(pending.id);
+        })?;
     }
-    if from.unsupported.is_none() && group.pending.iter().any(|pending| pending.consumer == NOBODY)
+    if from.unsupported.is_none()
+        && group.pending.iter().any(|pending| pending.consumer == UNLISTED)
     {
         return Err(from.malformed());
     }
     Ok(group)
 }
 
-/// Reads the IDs of the entries that are pending for one consumer, and assigns those entries to it.
+/// Reads the IDs of the entries that are pending for one consumer, assigns those entries to it, and passes each to
+/// `visit`.
 fn claim<R: BufRead>(
     from: &mut Decoder<'_, R>,
     all: &mut [Pending],
     consumer: usize,
+    mut visit: impl FnMut(&mut Pending),
 ) -> io::Result<()> {
     from.each(|from| {
         let id = raw_id(from.input.array()?);
         let found = all.binary_search_by_key(&id, |pending| pending.id).ok();
-        match found.and_then(|at| all.get_mut(at)).filter(|pending| pending.consumer == NOBODY) {
-            Some(pending) => pending.consumer = consumer,
+        match found.and_then(|at| all.get_mut(at)).filter(|pending| pending.consumer == UNLISTED) {
+            Some(pending) => {
+                pending.consumer = consumer;
+                visit(pending);
+            }
             None if from.unsupported.is_none() => return Err(from.malformed()),
             None => {}
         }

@@ -3,7 +3,10 @@
 //! This is the intermediate form between the formats of Redis and the layouts of the store, so that neither depends on
 //! the other.
 
-use std::{num::NonZeroU64, ops::Range};
+use std::{
+    num::NonZeroU64,
+    ops::{Range, RangeInclusive},
+};
 
 use crate::module::ModuleValue;
 use store::strong::Kind;
@@ -57,6 +60,26 @@ pub struct Stream {
     /// Number of entries ever added to the stream.
     pub added: u64,
     pub groups: Vec<Group>,
+    pub producers: Producers,
+}
+
+/// What XADD needs in order to drop duplicate messages. The default is that of a new stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Producers {
+    /// For how long an idempotent ID is remembered, and how many of them for each producer.
+    pub duration_s: u64,
+    pub ids_max: u64,
+    pub all: Vec<Producer>,
+    /// Number of idempotent IDs ever recorded, and of duplicates ever dropped.
+    pub added: u64,
+    pub duplicates: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Producer {
+    pub name: Vec<u8>,
+    /// Each idempotent ID with the ID of its entry, in the order in which they were recorded.
+    pub ids: Vec<(Vec<u8>, Id)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,6 +91,8 @@ pub struct Group {
     pub consumers: Vec<Consumer>,
     /// The group's pending entries, in ascending ID order.
     pub pending: Vec<Pending>,
+    /// The IDs of those that XNACK has released, in the order of their release.
+    pub released: Vec<Id>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,7 +106,7 @@ pub struct Consumer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
     pub id: Id,
-    /// The index of the owner among the consumers of the entry's group.
+    /// The index of the owner among the consumers of the entry's group, or [`Pending::NOBODY`].
     pub consumer: usize,
     pub delivered_ms: u64,
     pub deliveries: u64,
@@ -129,7 +154,10 @@ impl Value {
             }
             Self::Stream(stream) => {
                 let groups: usize = stream.groups.iter().map(Group::size).sum();
-                stream.fields.size() + PART_COST * stream.entries.len() + groups
+                stream.fields.size()
+                    + PART_COST * stream.entries.len()
+                    + groups
+                    + stream.producers.size()
             }
             Self::Module(value) => value.size(),
             Self::String(value) => value.len(),
@@ -237,6 +265,43 @@ impl<'a> FromIterator<&'a [u8]> for Strings {
         strings.into_iter().for_each(|string| all.push(string));
         all
     }
+}
+
+impl Stream {
+    /// Whether the stream has anything that Redis before 8.6 lacks.
+    #[must_use]
+    pub fn is_extended(&self) -> bool {
+        self.producers != Producers::default()
+            || self.groups.iter().any(|group| !group.released.is_empty())
+    }
+}
+
+impl Default for Producers {
+    fn default() -> Self {
+        Self { duration_s: 100, ids_max: 100, all: Vec::new(), added: 0, duplicates: 0 }
+    }
+}
+
+impl Producers {
+    /// The values that Redis allows for `duration_s` and for `ids_max`.
+    pub const DURATIONS_S: RangeInclusive<u64> = 1..=86_400;
+    pub const SIZES: RangeInclusive<u64> = 1..=10_000;
+
+    /// Iterates over all producer IDs and idempotent IDs.
+    pub fn names(&self) -> impl Iterator<Item = &[u8]> {
+        self.all.iter().flat_map(|producer| {
+            producer.ids.iter().map(|(name, _)| &name[..]).chain([&producer.name[..]])
+        })
+    }
+
+    fn size(&self) -> usize {
+        self.names().map(|name| name.len() + PART_COST).sum()
+    }
+}
+
+impl Pending {
+    /// The owner of a released entry.
+    pub const NOBODY: usize = usize::MAX;
 }
 
 impl Group {

@@ -20,10 +20,10 @@
 //! 4. The snapshot may contain collections, and a block has room for the largest element of one.
 //! 5. The header says that the backup covers only a part of a cluster. A full backup is still written in format 4.
 //!
-//! A backup is always written in format 4 or 5, whatever it contains. Releases up to 0.4.0 raised the number of a
-//! finished file if it had newer kinds of data: from 4 to 6, 8 or 10, and from 5 to 7, 9 or 11. They changed nothing
-//! else, so the checksums of such a file cover the number 4 or 5. Those releases refuse a raised number unless the
-//! content needs it, but they read every content that they know under 4 and 5.
+//! A backup is written in format 4 or 5. If it has an extended stream, that is, one with producers or released
+//! entries, the number of the finished file is raised to 12 or 13, which releases up to 0.4.0 refuse. Nothing else
+//! changes, so the checksums of such a file cover the number 4 or 5. Those releases raised it likewise for other kinds
+//! of data: from 4 to 6, 8 or 10, and from 5 to 7, 9 or 11. They read every content that they know under 4 and 5.
 
 use std::{
     fmt::Display,
@@ -42,8 +42,9 @@ use base::record::{
 pub const MAGIC: &[u8] = b"quorabak";
 const FORMAT: u16 = 4;
 const FORMAT_OF_PART: u16 = 5;
-/// The highest number to which an earlier release has raised a format.
-const FORMAT_RAISED_MAX: u16 = 11;
+/// The numbers to which these are raised for extended streams.
+const FORMAT_EXTENDED: u16 = 12;
+const FORMAT_RAISED_MAX: u16 = 13;
 /// The limit on the header's `part` field: far more than the shard state of the largest cluster takes.
 const PART_SIZE_MAX: usize = 16 * 1024 * 1024;
 const FORMAT_WITHOUT_SNAPSHOT: u16 = 2;
@@ -138,6 +139,11 @@ impl<W: Write> Writer<W> {
         self.sizes.uncompressed += size as u64;
         self.out.write_all(&block)
     }
+}
+
+/// Returns the offset and the bytes that raise the number of a finished backup with an extended stream.
+pub fn mark_of_extended(is_part: bool) -> (u64, [u8; size_of::<u16>()]) {
+    (MAGIC.len() as u64, (FORMAT_EXTENDED + u16::from(is_part)).to_le_bytes())
 }
 
 /// Reads a backup. Errors about the content have the kind [`ErrorKind::InvalidData`], and name the byte offset.

@@ -15,7 +15,9 @@ use super::{
     disk::{Disk, DiskError},
     entry::{Entry, EntryError},
     frame::{LAST, PAYLOAD_SIZE_MAX, Seq, encode_head},
-    header::{FORMAT_RESTORED, HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
+    header::{
+        FORMAT_RESTORED, FORMAT_RESTORED_EXTENDED, HEADER_SIZE, Header, Kind, Owner, UNFINISHED,
+    },
     kept,
 };
 
@@ -51,8 +53,17 @@ impl<D: Disk> CheckpointWriter<D> {
 
     /// Begins the checkpoint of a directory that is restored from a backup.
     pub fn begin_restored(disk: &mut D) -> Result<Self, DiskError> {
+        Self::begin_unowned(disk, FORMAT_RESTORED)
+    }
+
+    /// Like `begin_restored`, for a backup that is known to have an extended stream.
+    pub fn begin_restored_extended(disk: &mut D) -> Result<Self, DiskError> {
+        Self::begin_unowned(disk, FORMAT_RESTORED_EXTENDED)
+    }
+
+    fn begin_unowned(disk: &mut D, version: u16) -> Result<Self, DiskError> {
         let header = Header::new(Kind::Checkpoint, Owner::NOBODY, Seq(1));
-        Self::with_header(disk, Header { version: FORMAT_RESTORED, ..header })
+        Self::with_header(disk, Header { version, ..header })
     }
 
     fn with_header(disk: &mut D, header: Header) -> Result<Self, DiskError> {

@@ -33,6 +33,8 @@ pub const FORMAT: u16 = 2;
 /// The format of a checkpoint that is restored from a backup. It differs from formats 2 and 3 only in its number, which
 /// releases before 0.2.0 refuse. A restored directory has no identity file yet whose format would stop them.
 pub(super) const FORMAT_RESTORED: u16 = 4;
+/// The same, if the backup has an extended stream, which releases up to 0.4.0 can't read.
+pub(super) const FORMAT_RESTORED_EXTENDED: u16 = 5;
 pub(super) const FORMAT_OLDEST: u16 = 1;
 /// The name of a checkpoint until it is complete.
 pub const UNFINISHED: &str = "checkpoint.tmp";
@@ -68,7 +70,7 @@ impl Kind {
     /// Returns the newest format that a file of this kind can have.
     pub(super) const fn newest_format(self) -> u16 {
         match self {
-            Self::Checkpoint => FORMAT_RESTORED,
+            Self::Checkpoint => FORMAT_RESTORED_EXTENDED,
             Self::Segment => FORMAT,
         }
     }

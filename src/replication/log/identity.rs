@@ -33,9 +33,12 @@
 //! - A line `raft no` or `shards yes` may follow the history. It gives the directory's [`Milestone`].
 //! - `checksum` is the xxh3 of the lines before it.
 //!
-//! The file is replaced as a whole: written under another name, synced and renamed. It is always written in format 11,
-//! and every start writes it. So a start raises a directory of formats 1 to 10, and a crash leaves either the old file
-//! or the new one. A reader ignores lines that it does not know, if they come last.
+//! The file is replaced as a whole: written under another name, synced and renamed. Every start writes it, in format 11
+//! or 12. So a start raises a directory of formats 1 to 10, and a crash leaves either the old file or the new one. A
+//! reader ignores lines that it does not know, if they come last.
+//!
+//! Format 12 differs from 11 only in its number. A directory gets it with its first extended stream, that is, one with
+//! producers or released entries, which releases up to 0.4.0 can't read.
 
 use super::{
     append::Extent,
@@ -56,8 +59,10 @@ pub(super) const IDENTITY: &str = "identity";
 pub(super) const UNFINISHED_IDENTITY: &str = "identity.tmp";
 /// The largest file that is read. A valid file is far smaller.
 pub const IDENTITY_SIZE_MAX: u64 = 64 * 1024;
-/// The format that is written. Releases from 0.2.0 on read it.
+/// The format that is written by default. Releases from 0.2.0 on read it.
 const FORMAT: u16 = 11;
+/// The format of a directory that has had an extended stream.
+const WITH_EXTENDED_STREAMS: u16 = 12;
 /// The first format that has a directory id.
 const WITH_DIRECTORY_ID: u16 = 2;
 /// The only format in which the line `map` is required.
@@ -79,6 +84,24 @@ pub enum Milestone {
     Raft,
     /// The node's cluster was also given a shard, so the node may own only some of the slots.
     Shards,
+}
+
+/// What the identity file records of a directory's contents. Neither field ever falls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Reached {
+    pub milestone: Milestone,
+    pub has_extended_streams: bool,
+}
+
+impl Reached {
+    /// Returns the higher value of each field.
+    #[must_use]
+    pub fn join(self, other: Self) -> Self {
+        Self {
+            milestone: self.milestone.max(other.milestone),
+            has_extended_streams: self.has_extended_streams || other.has_extended_streams,
+        }
+    }
 }
 
 const TITLE: &str = "quorate identity";
@@ -217,12 +240,12 @@ pub fn recovered<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     })
 }
 
-/// Records that the directory has reached `milestone`. Writes nothing if it has been that far before.
-pub fn save_milestone<D: Disk>(disk: &mut D, milestone: Milestone) -> Result<(), DiskError> {
-    if Identity::load(disk)?.is_ok_and(|identity| identity.milestone >= milestone) {
+/// Records how far the directory has come. Writes nothing if it has been that far before.
+pub fn save_milestone<D: Disk>(disk: &mut D, reached: Reached) -> Result<(), DiskError> {
+    if Identity::load(disk)?.is_ok_and(|old| old.reached.join(reached) == old.reached) {
         return Ok(());
     }
-    Identity::change(disk, |identity| Identity { milestone, ..identity })
+    Identity::change(disk, |old| Identity { reached: old.reached.join(reached), ..old })
 }
 
 /// Records that the node continues under a higher incarnation number: see [`Incarnations::renumber`].
@@ -248,7 +271,7 @@ pub(super) struct Identity {
     /// After a clean shutdown: the last frame before the clean-shutdown frame.
     pub(super) ended: Option<Seq>,
     pub(super) history: Incarnations,
-    pub(super) milestone: Milestone,
+    pub(super) reached: Reached,
 }
 
 impl Identity {
@@ -337,13 +360,14 @@ impl Identity {
         let fsync = if self.run_info.everysec { EVERYSEC } else { ALWAYS };
         let boot = if self.run_info.boot.is_empty() { NO_BOOT } else { &self.run_info.boot };
         let ended = self.ended.map(|last| format!("ended {last}\n")).unwrap_or_default();
-        let milestone = match self.milestone {
+        let format = if self.reached.has_extended_streams { WITH_EXTENDED_STREAMS } else { FORMAT };
+        let milestone = match self.reached.milestone {
             Milestone::Opened => "raft no\n",
             Milestone::Raft => "",
             Milestone::Shards => "shards yes\n",
         };
         let text = format!(
-            "{TITLE} {FORMAT}\ncluster {cluster:016x}\nnode {}\nslots {slots}\n\
+            "{TITLE} {format}\ncluster {cluster:016x}\nnode {}\nslots {slots}\n\
              incarnation {incarnation}\nbirth {directory_id}\nlost {lost}\nbegun {}\nfsync {fsync}\n\
              boot {boot}\nmembers {members}\n{configuration}{ended}history {}\n{milestone}",
             node.0, self.begun, self.history
@@ -360,8 +384,8 @@ impl Identity {
         };
         let title = value(TITLE).and_then(|format| format.parse::<u16>().ok());
         let format = match title {
-            Some(format) if (FORMAT_OLDEST..=FORMAT).contains(&format) => format,
-            Some(found) => return Err(Fault::Format { found, known: FORMAT }),
+            Some(format) if (FORMAT_OLDEST..=WITH_EXTENDED_STREAMS).contains(&format) => format,
+            Some(found) => return Err(Fault::Format { found, known: WITH_EXTENDED_STREAMS }),
             None => return Err(Fault::Identity),
         };
         let mut read = || {
@@ -412,7 +436,10 @@ impl Identity {
                 run_info,
                 ended,
                 history,
-                milestone,
+                reached: Reached {
+                    milestone,
+                    has_extended_streams: format == WITH_EXTENDED_STREAMS,
+                },
             })
         };
         read().ok_or(Fault::Identity)

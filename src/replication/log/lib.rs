@@ -96,8 +96,8 @@ pub use frame::{PAYLOAD_SIZE_MAX, Seq};
 pub use group_commit::GroupCommit;
 pub use header::Owner;
 pub use identity::{
-    Home, IDENTITY_SIZE_MAX, Loss, Milestone, RunInfo, is_intact_identity, recovered, renumbered,
-    save_configuration, save_milestone,
+    Home, IDENTITY_SIZE_MAX, Loss, Milestone, Reached, RunInfo, is_intact_identity, recovered,
+    renumbered, save_configuration, save_milestone,
 };
 pub use incarnations::{Incarnations, Shortfall, incarnation_after};
 pub use listing::{Listing, Origin, ReadError};

@@ -84,7 +84,9 @@ impl Listing {
 
     /// Whether the node's cluster was ever given a shard.
     pub fn has_had_shards(&self) -> bool {
-        self.identity.as_ref().is_some_and(|identity| identity.milestone == Milestone::Shards)
+        self.identity
+            .as_ref()
+            .is_some_and(|identity| identity.reached.milestone == Milestone::Shards)
     }
 
     /// Returns the first frame of each segment, the oldest first.

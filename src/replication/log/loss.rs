@@ -28,7 +28,7 @@ pub fn ended<D: Disk>(disk: &mut D, appender: &Appender<D>) -> Result<(), DiskEr
 pub fn lacks_log<D: Disk>(disk: &mut D) -> bool {
     // The identity comes first, so that the files reach at least as far as it says.
     let (Ok(Ok(identity)), Ok(names)) = (Identity::load(disk), disk.names()) else { return false };
-    identity.milestone >= Milestone::Raft
+    identity.reached.milestone >= Milestone::Raft
         && identity.loss != Loss::More
         && !is_archive(&names)
         && !kept::files(&names).iter().any(|file| file.is_segment() && !file.is_old)

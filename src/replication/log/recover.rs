@@ -21,7 +21,7 @@ use super::{
     frame::Seq,
     frame_reader::{FrameReader, Step},
     header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
-    identity::{Home, IDENTITY, Identity, Loss, Milestone, RunInfo, UNFINISHED_IDENTITY},
+    identity::{Home, IDENTITY, Identity, Loss, Milestone, Reached, RunInfo, UNFINISHED_IDENTITY},
     incarnations::{Incarnations, incarnation_after},
     kept,
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
@@ -249,7 +249,7 @@ pub fn open_while<D: Disk>(
         fresh: matches!(found, Found::Fresh),
         restored: scan.restored,
         loss: identity.loss,
-        milestone: identity.milestone,
+        milestone: identity.reached.milestone,
         lacks,
         was_killed: identity.loss == Loss::Tail && found.lacks_only_memory(run_info),
         history: identity.history,
@@ -346,7 +346,7 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
         home.configuration = home.configuration.or_else(|| last.home.configuration.clone());
         history.clone_from(&last.history);
     }
-    let milestone = if let Found::Mine(last) = &found { last.milestone } else { Milestone::Opened };
+    let reached = if let Found::Mine(last) = &found { last.reached } else { Reached::default() };
     Identity {
         home,
         incarnation,
@@ -356,7 +356,7 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
         run_info,
         ended: None,
         history,
-        milestone,
+        reached,
     }
 }
 

@@ -14,7 +14,7 @@ pub fn is_unused<D: Disk>(disk: &mut D) -> bool {
     let (Ok(Ok(identity)), Ok(files)) = (Identity::load(disk), kept::list(disk)) else {
         return false;
     };
-    if identity.milestone >= Milestone::Raft
+    if identity.reached.milestone >= Milestone::Raft
         || identity.home.configuration.is_some()
         || identity.loss == Loss::More
         || !files.iter().all(File::is_segment)

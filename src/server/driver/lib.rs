@@ -61,7 +61,7 @@ pub enum Action {
     /// Record in the data directory's identity file that the directory has reached this milestone. A *milestone* says
     /// whether the directory has ever held Raft's state, or has belonged to a shard. A later start needs to know that
     /// if the log itself is damaged or missing.
-    SaveMilestone(log::Milestone),
+    SaveMilestone(log::Reached),
     /// Save the node's incarnation number, which the node has raised while running. The next start must recognize that
     /// number as its own.
     SaveIncarnation,

@@ -133,7 +133,7 @@ pub struct Node {
     /// The highest milestone that this incarnation has asked its driver to save. A *milestone* says how far the data
     /// directory has ever come, which a start needs to know if the log is damaged. From lowest to highest, they are
     /// `Opened` (the directory exists), `Raft` (it has held Raft's state) and `Shards` (it has belonged to a shard).
-    pub(crate) milestone: log::Milestone,
+    pub(crate) milestone: log::Reached,
     /// Decides when a checkpoint is written, and tracks the one in progress.
     pub(crate) checkpoint: Checkpoint,
     /// Damage that was found in this node's files. A new checkpoint repairs it.
@@ -221,7 +221,7 @@ impl Node {
             checkpoint: Checkpoint::new(now),
             damage: Damage::default(),
             gc: GarbageCollector::default(),
-            milestone: log::Milestone::Opened,
+            milestone: log::Reached::default(),
             slice: Vec::new(),
             checkpoint_room: true,
             dumps: None,

@@ -151,7 +151,7 @@ pub trait Storage {
 
     /// Records a *milestone* of the data directory: that it now holds Raft's state, or that it now belongs to a shard.
     /// If the log is later damaged or missing, this record tells a start that the directory was not simply new.
-    fn save_milestone(&mut self, _: log::Milestone) {}
+    fn save_milestone(&mut self, _: log::Reached) {}
 
     /// Saves the node's incarnation number, which orders the runs of a node. The node raises it while running if it
     /// learns that an earlier run had a higher one, and the next start must recognize the new number as its own.

@@ -16,7 +16,7 @@ use base::{
 };
 use data::command::Spec;
 use quorate_harness::cluster::{Cluster, Setup};
-use types::{HSET, HSETEX, LPUSH, SADD, SET, XADD, ZADD};
+use types::{HSET, HSETEX, LPUSH, SADD, SET, XADD, XADD_IDMP, ZADD};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -28,7 +28,7 @@ const CHOSEN: &str = "QUORATE_BENCHMARK";
 const NO_REP: &str =
     "glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000";
 
-const BENCHMARKS: [(&str, fn()); 32] = [
+const BENCHMARKS: [(&str, fn()); 33] = [
     ("parse-set", parse),
     ("reply-value", reply),
     ("execute-get-p1", || serve(1, 0, "GET", 1)),
@@ -49,6 +49,7 @@ const BENCHMARKS: [(&str, fn()); 32] = [
     ("execute-zpopmin-p128", || types::serve(1, ZADD, "ZPOPMIN key")),
     ("execute-zrange-10-p128", || types::serve(1, ZADD, "ZRANGE key 0 9")),
     ("execute-xadd-p128", || types::serve(1, XADD, XADD)),
+    ("execute-xadd-idmp-p128", || types::serve(1, XADD_IDMP, XADD_IDMP)),
     ("execute-xrange-10-p128", || types::serve(1, XADD, "XRANGE key - + COUNT 10")),
     ("replicate-strong-get-p128", || serve(3, 0, "GET", 128)),
     ("replicate-strong-set-p128", || serve(3, 0, "SET", 128)),

@@ -16,6 +16,9 @@ pub(super) const HSETEX: &str = "HSETEX key EX 1000 FIELDS 1 MEMBER VALUE";
 pub(super) const SADD: &str = "SADD key MEMBER";
 pub(super) const ZADD: &str = "ZADD key NUMBER MEMBER";
 pub(super) const XADD: &str = "XADD key * field VALUE";
+/// Each request names one of `PRODUCERS` producers.
+pub(super) const XADD_IDMP: &str = "XADD key IDMP PRODUCER MEMBER * field VALUE";
+const PRODUCERS: u64 = 100;
 
 /// Counts `request` at the leader after `fill` has run. About half of the members that it names exist.
 pub(super) fn serve(nodes: usize, fill: &str, request: &str) {
@@ -58,6 +61,7 @@ fn pipelines(request: &str, count: usize, rng: &mut Rng) -> Vec<String> {
             let word = match word {
                 "MEMBER" => format!("key:{number:012}"),
                 "NUMBER" => format!("{number:012}"),
+                "PRODUCER" => format!("producer:{}", number % PRODUCERS),
                 "VALUE" => VALUE.into(),
                 _ => word.into(),
             };

@@ -13,7 +13,7 @@ mod handbook;
 mod hostile;
 mod identity;
 mod import_events;
-mod import_follow;
+pub(crate) mod import_follow;
 mod laggards;
 mod members;
 mod moving;

@@ -56,7 +56,7 @@ fn the_list_of_commands_is_current() {
 
 /// The features that quorate lacks, as (name, commands, reason or alternative). A command is selected by its name, by
 /// the name of its parent, or by its group in Redis after an `@`.
-const MISSING_FEATURES: [(&str, &str, &str); 13] = [
+const MISSING_FEATURES: [(&str, &str, &str); 12] = [
     (
         "modules",
         "module",
@@ -74,7 +74,6 @@ const MISSING_FEATURES: [(&str, &str, &str); 13] = [
         "Use a `volatile` policy, which evicts only keys that expire.",
     ),
     ("backups by the server", "backup", "Use [`quorate backup`](backups.md)."),
-    ("newer stream commands", "@stream", "Use XCLAIM or XAUTOCLAIM to pass on pending entries."),
     (
         "being a replica",
         "replicaof slaveof",

@@ -17,7 +17,7 @@ pub(super) enum Part {
     Begin,
     Entries(Vec<u8>),
     End,
-    Milestone(log::Milestone),
+    Milestone(log::Reached),
     Recovered,
     Configuration(Configuration),
     Incarnation(u64),

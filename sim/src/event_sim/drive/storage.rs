@@ -51,7 +51,7 @@ impl Storage for Drive {
         });
     }
 
-    fn save_milestone(&mut self, milestone: log::Milestone) {
+    fn save_milestone(&mut self, milestone: log::Reached) {
         self.asked.1 |= self.parts.is_empty();
         self.parts.push_back(Part::Milestone(milestone));
     }

@@ -12,6 +12,7 @@ const SHOWN_SIZE_MAX: usize = 100;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct FileOptions {
     /// If it lacks a feature of the contents, the file is for the oldest release of its dialect that lacks none.
+    /// But what extends a stream is left out for a receiver that lacks it, unless nothing is known of that.
     pub receiver: Receiver,
     pub compresses: bool,
     /// Whether a snapshot's keys are left out.
@@ -55,9 +56,15 @@ pub struct RdbEncoder {
 }
 
 impl Outline {
+    fn has_extended_streams(&self) -> bool {
+        self.counts.iter().any(|counts| counts.extended_streams > 0)
+    }
+
     /// Returns the oldest receiver that is not older than `wanted`, and loads the contents.
     fn receiver(&self, wanted: Receiver) -> Receiver {
-        if self.counts.iter().any(|counts| counts.with_deadline > 0) {
+        if self.has_extended_streams() && wanted == Receiver::ANY_REDIS {
+            Receiver::RECENT_REDIS
+        } else if self.counts.iter().any(|counts| counts.with_deadline > 0) {
             wanted.with(Feature::FieldExpiry)
         } else if self.has_libraries {
             wanted.with(Feature::Functions)
@@ -69,10 +76,13 @@ impl Outline {
     /// Returns the oldest RDB version that holds the contents, in the encodings for a receiver.
     #[must_use]
     pub fn version(&self, wanted: Receiver) -> u16 {
-        if self.counts.iter().any(|counts| counts.with_deadline > 0) {
+        let of_streams = Encoding::of_stream(self.receiver(wanted), self.has_extended_streams());
+        if of_streams.has_producers() {
+            of_streams.version()
+        } else if self.counts.iter().any(|counts| counts.with_deadline > 0) {
             Encoding::ExpiringHash(wanted.dialect(), 0).version()
         } else if self.counts.iter().any(|counts| counts.streams > 0) {
-            Encoding::Stream(self.receiver(wanted)).version()
+            of_streams.version()
         } else if self.has_libraries {
             file::LIBRARIES_SINCE
         } else {

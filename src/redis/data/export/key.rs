@@ -167,7 +167,7 @@ impl Step {
                 count_list_node(key, elements, done, count, out)
             }
             Self::CountNodes { done, count } => match streams::node_len(elements, done) {
-                0 => begin(key, Encoding::Stream(receiver), count, out),
+                0 => begin(key, Encoding::of_stream(receiver, head.is_extended), count, out),
                 len => Some(Self::CountNodes { done: done + len, count: count + 1 }),
             },
             Self::Elements { rank, encoding } => {
@@ -180,7 +180,10 @@ impl Step {
                 encode::packed(&Vec::from_iter(elements.range(rank..end)), out);
                 (end < elements.len()).then_some(Self::ListNode { rank: end })
             }
-            Self::Stream(step) => step.write(elements, receiver, out).map(Self::Stream),
+            Self::Stream(step) => {
+                let encoding = Encoding::of_stream(receiver, head.is_extended);
+                step.write(elements, (encoding, receiver), out).map(Self::Stream)
+            }
         }
     }
 }
@@ -273,7 +276,7 @@ fn begin(
 ) -> Option<Step> {
     let next = match encoding {
         Encoding::PackedList => Step::ListNode { rank: 0 },
-        Encoding::Stream(_) => Step::Stream(streams::Step::FIRST),
+        Encoding::ExtendedStream(_) | Encoding::Stream(_) => Step::Stream(streams::Step::FIRST),
         _ if count == 0 => return None,
         _ => Step::Elements { rank: 0, encoding },
     };

@@ -70,6 +70,7 @@ pub(crate) fn of_command(
         | "hpexpireat" | "hsetex" => {}
         "flushall" | "flushdb" | "pfcount" | "xack" | "xadd" | "xautoclaim" | "xclaim"
         | "xackdel" | "xdelex" | "xgroup|setid" | "xreadgroup" => {}
+        "xcfgset" | "xidmprecord" | "xnack" => {}
         // These publish their events themselves, because their changes don't show what became of an earlier expiry.
         "increx" | "msetex" => {}
         // These do so too, because `overwritten` follows their own event.

@@ -18,12 +18,13 @@
 //!                 13 copy string  database u8, version u128, key, database u8, key
 //!                 14 move string  the same fields
 //!                 15 user    0 u8, version u128, edited u128, size u32, name, size u32, rules
+//!                 16 deadline of a stream  the same fields as 10
 //! ```
 //! Integers are little-endian. A key is preceded by its size in 16 bits. Databases 16 to 31 are the staging databases.
 
 use std::num::NonZeroU64;
 
-use super::collection::is_portable;
+use super::collection::{is_extended, is_portable};
 use super::following::Following;
 use super::libraries::Library;
 use crate::sequence::Steps;
@@ -49,6 +50,7 @@ const FOLLOWING: u8 = 12;
 const COPY_STRING: u8 = 13;
 const MOVE_STRING: u8 = 14;
 const USER: u8 = 15;
+const STREAM_DEADLINE: u8 = 16;
 
 /// The number of a strong database, or of the hidden staging database into which FOLLOW STAGE loads its replacement.
 /// Only [`StrongDb::staging`] and the functions with `stored` in their names return a staging database.
@@ -135,13 +137,15 @@ pub enum Change<'a> {
         key: &'a [u8],
         from: (StrongDb, &'a [u8], Copied),
     },
-    /// Sets or clears the [deadline](super::CollectionHeader::deadline) of a hash.
+    /// Sets or clears the [deadline](super::CollectionHeader::deadline) of a hash or a stream. A stream also becomes
+    /// [extended](super::CollectionHeader::is_extended).
     Deadline {
         db: StrongDb,
         version: Version,
         key: &'a [u8],
         base: Base,
         at_ms: Option<NonZeroU64>,
+        is_of_stream: bool,
     },
     Delete {
         db: StrongDb,
@@ -247,10 +251,11 @@ impl<'a> Change<'a> {
                     .u64(expires_at_ms.unwrap_or(0))
                     .long(steps.0)
             }
-            Self::Deadline { db, version, key, base, at_ms } => head(out, DEADLINE, db, version)
-                .sized(key)
-                .u64(base.0)
-                .u64(at_ms.map_or(0, NonZeroU64::get)),
+            Self::Deadline { db, version, key, base, at_ms, is_of_stream } => {
+                let body =
+                    head(out, if is_of_stream { STREAM_DEADLINE } else { DEADLINE }, db, version);
+                body.sized(key).u64(base.0).u64(at_ms.map_or(0, NonZeroU64::get))
+            }
             Self::Delete { db, version, key } => head(out, DELETE, db, version).sized(key),
             Self::Expire { db, version, key, at_ms } => {
                 head(out, EXPIRE, db, version).sized(key).u64(at_ms.unwrap_or(0))
@@ -361,9 +366,10 @@ impl<'a> Change<'a> {
                 }
             }
             COPY | COPY_STRING | MOVE_STRING => Self::copy(kind, db, version, &mut fields)?,
-            DEADLINE => {
+            DEADLINE | STREAM_DEADLINE => {
                 let (key, base) = (fields.sized()?, Base(fields.u64()?));
-                Self::Deadline { db, version, key, base, at_ms: NonZeroU64::new(fields.u64()?) }
+                let (at_ms, is_of_stream) = (NonZeroU64::new(fields.u64()?), kind != DEADLINE);
+                Self::Deadline { db, version, key, base, at_ms, is_of_stream }
             }
             FLUSH => Self::Flush { db, version },
             FOLLOWING => Self::following(version, &mut fields)?,
@@ -431,6 +437,16 @@ impl<'a> Change<'a> {
             | Self::Splice { version, .. }
             | Self::Swap { version, .. }
             | Self::User { version, .. } => Some(version),
+        }
+    }
+
+    /// Whether the change stores an [extended](super::CollectionHeader::is_extended) stream, or makes one so.
+    #[must_use]
+    pub fn extends_stream(&self) -> bool {
+        match self {
+            Self::Deadline { is_of_stream, .. } => *is_of_stream,
+            Self::Put { record, .. } => is_extended(record),
+            _ => false,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The encoding of the value of a collection's record.
 //!
 //! ```text
-//!   kind u8       bits 0-2 the type, bit 5 has a deadline, bit 6 seeded, bit 7 tree
+//!   kind u8       bits 0-2 the type, bit 4 extended, bit 5 has a deadline, bit 6 seeded, bit 7 tree
 //!   seed u64      only if seeded
 //!   deadline u64  only if it has one
 //!   a pack of the elements; or for a tree its number in its database u32, and its size u64
@@ -20,6 +20,8 @@ use base::record::{Record, fields::Fields};
 /// Maximum size in bytes of the elements that a record holds inline. Each change copies them, once for the record and
 /// once for its undo.
 pub(super) const PACKED_SIZE_MAX: usize = 1536;
+const KIND: u8 = 0b111;
+const EXTENDED: u8 = 1 << 4;
 const HAS_DEADLINE: u8 = 1 << 5;
 const SEEDED: u8 = 1 << 6;
 pub(super) const TREE: u8 = 1 << 7;
@@ -46,7 +48,12 @@ pub struct CollectionHeader {
     /// Set for a hash with expiring fields, in Unix milliseconds. A stored field with an earlier expiry time has
     /// expired, whatever the clock says. When the clock reaches the deadline, the leader removes the fields that are
     /// due and logs a later one ([`Change::Deadline`](super::Change::Deadline)).
+    ///
+    /// An extended stream has one while it has producers. It only says when the leader next removes their expired IDs.
     pub deadline: Option<NonZeroU64>,
+    /// Set for a stream that has had producers, settings for them, or released entries. Releases up to 0.4.0 and Redis
+    /// before 8.6 have none of these. The former take the flag for an unknown type, and so never misread such a stream.
+    pub is_extended: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +95,7 @@ impl Kind {
 
     #[inline(always)]
     fn of_first_byte(first: u8) -> Option<Self> {
-        let number = first & !(HAS_DEADLINE | SEEDED | TREE);
+        let number = first & !(EXTENDED | HAS_DEADLINE | SEEDED | TREE);
         Self::ALL.get(usize::from(number).checked_sub(1)?).copied()
     }
 
@@ -121,7 +128,7 @@ impl CollectionHeader {
     /// Returns a head without a seed.
     #[must_use]
     pub const fn plain(kind: Kind) -> Self {
-        Self { kind, seed: None, deadline: None }
+        Self { kind, seed: None, deadline: None, is_extended: false }
     }
 
     /// Decodes the value of a collection's record. Returns `None` for a string or a stub.
@@ -137,7 +144,7 @@ impl CollectionHeader {
             0 => Storage::Packed(fields.rest()?),
             _ => Storage::Tree { number: fields.u32()? as usize, size: fields.u64()? },
         };
-        Some((Self { kind, seed, deadline }, storage))
+        Some((Self { kind, seed, deadline, is_extended: first & EXTENDED != 0 }, storage))
     }
 
     /// Encodes the value of a collection's record into `out`. Callers choose `N` large enough to hold it.
@@ -145,6 +152,7 @@ impl CollectionHeader {
     pub(super) fn value<const N: usize>(self, storage: Storage<'_>, out: &mut SmallVec<u8, N>) {
         let flags = self.deadline.map_or(0, |_| HAS_DEADLINE)
             | self.seed.map_or(0, |_| SEEDED)
+            | if self.is_extended { EXTENDED } else { 0 }
             | if matches!(storage, Storage::Tree { .. }) { TREE } else { 0 };
         out.push(self.kind as u8 | flags);
         if let Some(seed) = self.seed {
@@ -174,7 +182,8 @@ pub(super) fn set_tree_size(record: &mut [u8], size: u64) {
 pub(super) fn is_portable(record: &Record<'_>) -> bool {
     let is_valid = |(head, storage): (CollectionHeader, _)| match storage {
         Storage::Packed(pack) => {
-            (head.kind == Kind::Hash || head.deadline.is_none())
+            (head.kind == Kind::Hash || head.is_extended || head.deadline.is_none())
+                && (head.kind == Kind::Stream || !head.is_extended)
                 && pack.len() <= PACKED_SIZE_MAX
                 && Pack::is_valid(pack)
         }
@@ -200,7 +209,7 @@ pub fn is_empty_collection(record: &Record<'_>) -> bool {
     matches!(CollectionHeader::of(record), Some((_, Storage::Packed([]))))
 }
 
-/// Whether a record is a hash with expiring fields.
+/// Whether a record is a hash with expiring fields, or a stream with producers.
 #[inline(always)]
 #[must_use]
 pub fn has_deadline(record: &Record<'_>) -> bool {
@@ -210,7 +219,14 @@ pub fn has_deadline(record: &Record<'_>) -> bool {
 #[inline(always)]
 pub(super) fn is_stream(record: &Record<'_>) -> bool {
     record.is_collection
-        && matches!(record.value, Some([first, ..]) if first & !(TREE | STUB) == Kind::Stream as u8)
+        && matches!(record.value, Some([first, ..]) if first & KIND == Kind::Stream as u8)
+}
+
+/// Whether a record is an [extended](CollectionHeader::is_extended) stream.
+#[inline(always)]
+#[must_use]
+pub fn is_extended(record: &Record<'_>) -> bool {
+    record.is_collection && matches!(record.value, Some([first, ..]) if first & EXTENDED != 0)
 }
 
 /// Returns the [deadline](CollectionHeader::deadline) of a record, if it has one.

@@ -1,5 +1,5 @@
-//! Tracks where in a database's tables keys are about to expire. The deadline of a hash with expiring fields
-//! counts as an expiry here.
+//! Tracks where in a database's tables keys are about to expire. The deadline of a hash with expiring fields, or of
+//! a stream with producers, counts as an expiry here.
 //!
 //! Each slot has a bound, a time before which none of its keys expires, and so does each group of buckets in a larger
 //! table. A sweep reads only the groups whose bound has passed. So finding an expired key means reading a few dozen

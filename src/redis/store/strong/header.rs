@@ -101,8 +101,11 @@ mod tests {
 
     #[test]
     fn a_header_tells_the_type_and_the_times_of_a_key() {
-        let head =
-            CollectionHeader { kind: Kind::Hash, seed: Some(1), deadline: NonZeroU64::new(50) };
+        let head = CollectionHeader {
+            seed: Some(1),
+            deadline: NonZeroU64::new(50),
+            ..CollectionHeader::plain(Kind::Hash)
+        };
         let mut value = SmallVec::<u8, 32>::new();
         head.value(Storage::Tree { number: 0, size: 9000 }, &mut value);
         let (db, version, expires_at_ms) = (Db::STRONG, Version::from_bits(1), Some(100));

@@ -89,7 +89,7 @@ pub const fn record<'a>(
 #[derive(Clone, Copy, Debug)]
 pub struct EditTarget {
     pub(super) found: Found,
-    pub(super) head: CollectionHeader,
+    pub head: CollectionHeader,
     /// The number of the collection's tree, if it has one.
     pub(super) tree: Option<usize>,
     pub stamp: Stamp,

@@ -71,8 +71,8 @@ mod whole;
 pub use change::{Base, Change, Copied, StrongDb};
 pub use collection::deadline_of;
 pub use collection::{
-    Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, portable_value,
-    stored_size,
+    Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, is_extended,
+    portable_value, stored_size,
 };
 pub use database::{Counts, Coverage, Found, Totals};
 pub use following::{

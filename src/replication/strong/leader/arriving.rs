@@ -179,8 +179,14 @@ impl Arrival {
             _ => None,
         };
         let slots = turn.tables.keys.slots();
+        // The first extended stream disconnects older members. Released slots are worth that, because no other shard
+        // serves them.
+        let takes_extended = self.is_released
+            || turn.tables.has_had_extended_streams
+            || turn.info.is_none_or(|info| info.all_are_upgraded(turn.tables));
         let is_meant = |change: &Change<'_>| {
             change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0))
+                && (takes_extended || !change.extends_stream())
         };
         if log.propagates() {
             Change::encode_note(NoteKind::Arriving as u8, &[], &mut log.entry);

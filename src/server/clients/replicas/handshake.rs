@@ -68,8 +68,10 @@ impl Handshake {
                     self.takes_id |= value.eq_ignore_ascii_case(b"psync2");
                     self.is_standby |= value.eq_ignore_ascii_case(b"quorate-log");
                     // Redis offers the second connection since release 8.0.
-                    if self.is_standby || value.eq_ignore_ascii_case(b"rdb-channel-repl") {
+                    if self.is_standby {
                         self.told.get_or_insert(Receiver::RECENT_REDIS);
+                    } else if value.eq_ignore_ascii_case(b"rdb-channel-repl") {
+                        self.told.get_or_insert(Receiver::ANY_REDIS_8);
                     }
                 }
                 b"ip-address" if value.len() >= HOST_SIZE_MAX => {
@@ -90,8 +92,12 @@ impl Handshake {
                 b"rdb-filter-only" => {
                     return Err(Word("ERR Unsupported rdb-filter-only option: ", value, ""));
                 }
-                // These only permit the source to save work.
-                b"rdb-no-checksum" | b"rdb-no-compress" => _ = switch(value)?,
+                // These only permit the source to save work. Redis has the first since release 8.8.
+                b"rdb-no-checksum" => {
+                    switch(value)?;
+                    self.told = Some(Receiver::RECENT_REDIS);
+                }
+                b"rdb-no-compress" => _ = switch(value)?,
                 b"rdb-only" => self.is_snapshot_only = switch(value)?,
                 // Only Valkey sends its version.
                 b"version" => {

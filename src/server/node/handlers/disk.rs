@@ -44,7 +44,7 @@ use checkpoints::{Activity, Cause, CheckpointPart};
 use cluster::Startup;
 use data::{rdb::Receiver, store::strong::Standing};
 use driver::{Action, Append, Found, LinkId};
-use log::{Batch, Chunk, DiskError, Entry, Loss, Milestone, Seq};
+use log::{Batch, Chunk, DiskError, Entry, Loss, Milestone, Reached, Seq};
 use raft::DataLoss;
 use strong::{Engine, Mark, Replicator};
 
@@ -480,10 +480,12 @@ impl Node {
     fn maybe_save_milestone(&mut self) {
         let has_shards = self.tables.metadata.shard_state().is_some();
         let milestone = if has_shards { Milestone::Shards } else { Milestone::Raft };
-        // The order is `Opened`, `Raft`, `Shards`, and a milestone never falls.
-        if milestone > self.milestone {
-            self.milestone = milestone;
-            self.actions.push_back(Action::SaveMilestone(milestone));
+        // The same file tells the last release to refuse a directory with streams that it can't read.
+        let has_extended_streams = self.tables.has_had_extended_streams;
+        let reached = self.milestone.join(Reached { milestone, has_extended_streams });
+        if reached != self.milestone {
+            self.milestone = reached;
+            self.actions.push_back(Action::SaveMilestone(reached));
         }
     }
 

@@ -3,7 +3,7 @@
 //!
 //! No component calls another one's handlers. It returns its result instead, and the node acts on that at once.
 
-use crate::{Node, link_owners::Owner};
+use crate::{Node, link_owners::Owner, upgrade};
 use base::{
     members::Votes,
     probe::{Hook, Mutant, planted, reached},
@@ -69,6 +69,10 @@ impl Node {
             return Ok(());
         }
         self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
+        if upgrade::is_log_too_new(greeting.newest, &self.tables) {
+            self.refuse_older_release(now, link, &caller);
+            return Ok(());
+        }
         self.introduce_policies(link, from);
         if !self.introduce_usage(link, from) {
             return Ok(());
@@ -77,6 +81,20 @@ impl Node {
         self.admit_caller(now, link, &hello);
         self.send_welcome(now, link, from);
         Ok(())
+    }
+
+    /// Refuses a member that can't read the log, and stops sending to it.
+    fn refuse_older_release(&mut self, now: Now, link: LinkId, caller: &Caller<'_>) {
+        let reason = format!(
+            "{} uses version {} of the protocol between nodes, and can't read the streams of this cluster that have \
+             had producers or released entries; start it with the release of the other members",
+            caller.name, caller.greeting.newest
+        );
+        self.refuse_caller(now, link, 0, &reason);
+        if let Some(dialed) = self.peers.get(caller.hello.from).and_then(|peer| peer.links.dialed())
+        {
+            self.close(now, dialed);
+        }
     }
 
     /// Sends a refusal. `incarnation` is a number that the caller's incarnation must exceed, or 0.
@@ -228,7 +246,10 @@ impl Node {
     ) -> Result<(), Hangup> {
         // An older release welcomes this node, but could not read what it sends. If the peer has been upgraded, its
         // next hello says so, and this node dials again. A member that is too small has no links (P6).
-        if self.cluster.is_outdated(to) || self.capacity.budget.members.keeps_apart_from(to) {
+        if self.cluster.is_outdated(to)
+            || upgrade::is_log_too_new_for(to, &self.cluster, &self.tables)
+            || self.capacity.budget.members.keeps_apart_from(to)
+        {
             self.close(now, link);
             return Ok(());
         }

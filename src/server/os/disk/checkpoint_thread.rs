@@ -44,7 +44,7 @@ pub(super) enum CheckpointJob {
     /// thread because nothing waits for them either.
     Recovered,
     /// Records that the data directory has reached a milestone.
-    Milestone(log::Milestone),
+    Milestone(log::Reached),
     /// Saves the cluster configuration.
     Configuration(Configuration),
     /// Records a new incarnation number.

@@ -464,7 +464,7 @@ impl Storage for DiskThreads {
     /// Records a *milestone* outside the log: that the directory now holds Raft's state, or that its cluster has become
     /// a shard, which owns only some hash slots. A later start needs to know that if the log itself is damaged or
     /// missing.
-    fn save_milestone(&mut self, milestone: log::Milestone) {
+    fn save_milestone(&mut self, milestone: log::Reached) {
         self.send_checkpoint_job(CheckpointJob::Milestone(milestone));
     }
 

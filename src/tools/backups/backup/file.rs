@@ -56,6 +56,7 @@ pub(crate) struct Contents {
     pub(crate) snapshot: Option<Version>,
     /// Number of keys in the snapshot, by database.
     snapshot_keys: [u64; StrongDb::COUNT],
+    pub(crate) has_extended_streams: bool,
     /// The function libraries and search indexes in the snapshot.
     pub(crate) libraries: Libraries,
     /// The users and settings. They count neither as records nor as keys.
@@ -141,6 +142,7 @@ impl Contents {
             Piece::Begin(version) => {
                 self.snapshot = Some(version);
                 self.snapshot_keys = Default::default();
+                self.has_extended_streams = false;
                 self.libraries = Libraries::default();
                 self.aborted_parts = self.parts;
                 self.all_are_strong = false;
@@ -149,6 +151,7 @@ impl Contents {
             Piece::Keys(keys) => keys.changes().for_each(|change| match change {
                 Change::Put { db, record } => {
                     self.snapshot_keys[usize::from(db.number())] += 1;
+                    self.has_extended_streams |= change.extends_stream();
                     self.digest = digest_with(self.digest ^ u64::from(db.number()), &record);
                 }
                 Change::Library { name, bytes, .. } => {

@@ -30,6 +30,7 @@ pub(crate) mod verify;
 use std::{
     cell::Cell,
     io::{self, Write as _},
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     time::{Instant, SystemTime},
 };
@@ -157,6 +158,11 @@ impl Backup<'_> {
         let (origin, complete) = self.write(origin, &output, push)?;
         contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
+        // Standard output can't be changed afterwards. An earlier release then fails at the stream itself.
+        if contents.has_extended_streams && output.path.is_some() {
+            let (offset, mark) = log::backup::mark_of_extended(part.is_some());
+            output.file.write_all_at(&mark, offset).map_err(failed)?;
+        }
         output.publish()?;
         let (records, tombstones, took) =
             (contents.records(), contents.tombstones, begun.elapsed());

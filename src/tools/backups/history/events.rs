@@ -296,7 +296,9 @@ impl Action {
             (Change::Delete { .. }, Some(Removal::Moved)) => Self::Moved,
             (Change::Delete { .. }, None) => Self::Deleted,
             (Change::Copy { .. } | Change::Put { .. }, _) => Self::Written,
-            (Change::Deadline { .. } | Change::Expire { .. }, _) => Self::ExpiryChanged,
+            (Change::Deadline { is_of_stream: false, .. } | Change::Expire { .. }, _) => {
+                Self::ExpiryChanged
+            }
             _ => Self::Changed,
         }
     }

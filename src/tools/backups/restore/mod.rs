@@ -189,7 +189,11 @@ impl Restore<'_> {
         let mut directory = Directory::own(data).map_err(failed)?;
         check_empty(data, &directory.names().map_err(failed)?)?;
         let has_users = !self.skip_users && !backup.contents.accounts.is_empty();
-        let mut checkpoint = CheckpointWriter::begin_restored(&mut directory)?;
+        let mut checkpoint = if backup.contents.has_extended_streams {
+            CheckpointWriter::begin_restored_extended(&mut directory)?
+        } else {
+            CheckpointWriter::begin_restored(&mut directory)?
+        };
         let mut progress = Progress::new("writing");
         let mut write = |entry: Entry<'_>| match entry {
             Entry::Record(Record { db: Db::USERS, key, .. })

@@ -11,7 +11,7 @@ use data::{
     export::{FileOptions, KeyCursor, Outline, RdbEncoder},
     rdb::Receiver,
     search::Definition,
-    store::strong::{Change, Kind, StrongDb, WholeKey, has_deadline},
+    store::strong::{Change, Kind, StrongDb, WholeKey, has_deadline, is_extended},
 };
 use log::Entry;
 use node::backup::{BackupReader, Piece};
@@ -179,6 +179,7 @@ fn count_in(db: StrongDb, record: &Record<'_>, outline: &mut Outline) {
     let counts = &mut outline.counts[usize::from(db.number())];
     counts.keys += u64::from(record.value.is_some());
     counts.expiring += u64::from(record.expires_at_ms.is_some());
-    counts.with_deadline += u64::from(has_deadline(record));
+    counts.with_deadline += u64::from(has_deadline(record) && !is_extended(record));
+    counts.extended_streams += u64::from(is_extended(record));
     counts.streams += u64::from(Kind::of(record) == Some(Kind::Stream));
 }

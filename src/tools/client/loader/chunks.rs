@@ -1,7 +1,7 @@
 //! Splits a collection of any size into small requests that rebuild it in a key.
 //!
 //! A stream begins as a RESTORE of its groups without entries. That preserves what no other command can set: the times
-//! of consumers, and pending entries that were deleted from the stream.
+//! of consumers, and pending entries and idempotent IDs whose entries were deleted from the stream.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ use super::parts::{Parted, Unreadable};
 pub const SIZE: usize = 256 * 1024;
 /// Maximum number of elements in one request.
 const ELEMENTS_MAX: usize = 4096;
-/// Maximum number of pending entries in the RESTORE of a stream (200 KiB), besides deleted ones. The rest are added
-/// with XCLAIM.
+/// Maximum number of pending entries in the RESTORE of a stream (200 KiB), besides deleted and released ones. The rest
+/// are added with XCLAIM.
 const PENDING_MAX: usize = 5000;
 
 pub type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
@@ -139,15 +139,22 @@ fn fill_stream<E: From<Unreadable>>(
             Ok::<(), E>(())
         })?;
     }
-    let (mut empty, mut later, mut room) = (Stream::default(), Vec::new(), PENDING_MAX);
+    let mut empty = Stream { producers: stream.producers.clone(), ..Stream::default() };
+    let (mut later, mut room) = (Vec::new(), PENDING_MAX);
     for group in &stream.groups {
         let (pending, rest): (Vec<_>, Vec<_>) =
             group.pending.iter().partition(|pending: &&Pending| {
                 room = room.saturating_sub(1);
-                room > 0 || deleted.contains(&pending.id)
+                room > 0 || deleted.contains(&pending.id) || pending.consumer == Pending::NOBODY
             });
         let (name, consumers) = (group.name.clone(), group.consumers.clone());
-        empty.groups.push(Group { name, consumers, pending, ..*group });
+        empty.groups.push(Group {
+            name,
+            consumers,
+            pending,
+            released: group.released.clone(),
+            ..*group
+        });
         later.push(rest);
     }
     send(&[b"RESTORE", key, b"0", &rdb::dump_for(receiver, &Value::Stream(Box::new(empty)))])?;

@@ -15,7 +15,10 @@ use base::{
     record::KEY_SIZE_MAX,
     slot::{SLOTS, Slot},
 };
-use data::rdb::{self, Dialect, Feature, Receiver};
+use data::{
+    command::about::REDIS_VERSION,
+    rdb::{self, Dialect, Feature, Receiver},
+};
 use tool::{
     Failure,
     output::{KEY_DISPLAY_MAX, display_key, escape_controls},
@@ -351,7 +354,13 @@ impl Pipeline {
                 ["server", "version"].map(|name| hello.field(name).and_then(Value::text));
             let dialect = if server == Some(b"valkey") { Dialect::Valkey } else { Dialect::Redis };
             let named = version.and_then(|version| Receiver::with_version(dialect, version));
-            self.receiver = Some(named.unwrap_or_default());
+            // quorate gives an older version than the one whose streams it stores.
+            let is_quorate = version == Some(REDIS_VERSION.as_bytes()) && {
+                let info = self.connection.call(&["INFO", "server"])?;
+                info.error().is_some() || info.info_field("quorate_version").is_some()
+            };
+            self.receiver =
+                Some(if is_quorate { Receiver::RECENT_REDIS } else { named.unwrap_or_default() });
         }
         Ok(self.receiver.unwrap_or_default())
     }

@@ -34,8 +34,6 @@ const IGNORED: [&str; 3] = ["ping", "replconf", "script"];
 const SLOT_MOVES: [&str; 4] = ["cluster", "restore-asking", "sflush", "trimslots"];
 pub(super) const OTHER_LIBRARIES: &str = "libraries of functions are taken only from the primary with slot 0; those \
                                           of the other primaries are assumed to be the same";
-const NO_PRODUCERS: &str =
-    "the entries of XADD with IDMP or IDMPAUTO are copied, but quorate lacks these options";
 const NO_POLYGONS: &str = "quorate lacks GEOSEARCHSTORE with BYPOLYGON; to leave out its results instead, add \
                            --skip-unsupported";
 const DIFFERENT_PATHS: &str = "the source changes JSON through a path with a filter, a union or `..`, for which Redis \
@@ -261,10 +259,8 @@ impl<'a> Translator<'a> {
             }
             "xadd" | "xtrim" => {
                 words.extend(args.iter());
-                match rewrite::stream_options(&mut words) {
-                    Producer::Absent => {}
-                    Producer::Added => self.report.warn_once(NO_PRODUCERS),
-                    Producer::Repeated => return Ok(()),
+                if rewrite::stream_options(&mut words) == Producer::Repeated {
+                    return Ok(());
                 }
             }
             _ => return self.route(spec, db, args, raw),

@@ -19,7 +19,7 @@ pub(super) enum Producer {
 }
 
 /// Removes LIMIT from an exact trim in XADD or XTRIM. Redis turns `~` into `=` for its replicas, which then ignore the
-/// limit. Also removes the options of idempotent producers.
+/// limit.
 pub(super) fn stream_options(words: &mut Vec<&[u8]>) -> Producer {
     let (mut at, mut limits, mut is_exact, mut has_producer) = (2, Vec::new(), true, false);
     while let Some(&[option, value]) = words.get(at..at + 2) {
@@ -30,8 +30,7 @@ pub(super) fn stream_options(words: &mut Vec<&[u8]>) -> Producer {
             limits.push(at);
             at += 2;
         } else if is_any(option, &["idmp", "idmpauto"]) {
-            let width = if is_any(option, &["idmp"]) { 3 } else { 2 };
-            words.drain(at..words.len().min(at + width));
+            at += if is_any(option, &["idmp"]) { 3 } else { 2 };
             has_producer = true;
         } else if is_any(option, &["acked", "delref", "keepref", "nomkstream"]) {
             at += 1;
@@ -94,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_options_of_a_stream_command_are_removed() {
+    fn only_the_limit_of_an_exact_trim_is_removed() {
         for (sent, expected, producer) in [
             ("XTRIM s MINID = 7-0 LIMIT 20", "XTRIM s MINID = 7-0", Producer::Absent),
             (
@@ -106,10 +105,14 @@ mod tests {
             ("XADD limit 1-0 limit 5 idmp 6", "XADD limit 1-0 limit 5 idmp 6", Producer::Absent),
             (
                 "XADD s IDMP limit 1 MAXLEN = 2 LIMIT 4 1-0 f v",
-                "XADD s MAXLEN = 2 1-0 f v",
+                "XADD s IDMP limit 1 MAXLEN = 2 1-0 f v",
                 Producer::Added,
             ),
-            ("XADD s NOMKSTREAM IDMPAUTO p 1-0 f v", "XADD s NOMKSTREAM 1-0 f v", Producer::Added),
+            (
+                "XADD s NOMKSTREAM IDMPAUTO p * f v",
+                "XADD s NOMKSTREAM IDMPAUTO p * f v",
+                Producer::Repeated,
+            ),
         ] {
             let mut changed = words(sent);
             assert_eq!(stream_options(&mut changed), producer, "{sent}");

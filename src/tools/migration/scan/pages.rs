@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use client::{Value as Reply, append_request, elements};
 use data::{
-    rdb::{Consumer, Expiries, Group, Id, Pending, Stream, Strings, Value},
+    rdb::{Consumer, Expiries, Group, Id, Pending, Producers, Stream, Strings, Value},
     store::strong::Kind,
 };
 use tool::output::now_ms;
@@ -211,6 +211,10 @@ fn add_to_stream(stream: &mut Stream, step: &Step, reply: &Reply, count: usize) 
             stream.deleted_max = reply.field("max-deleted-entry-id").and_then(id).unwrap_or((0, 0));
             let added = reply.field("entries-added").and_then(number).unwrap_or(0);
             stream.added = added.max(stream.entries.len() as u64);
+            // No command lists the idempotent IDs, so only the settings for them are copied.
+            let Producers { duration_s, ids_max, .. } = &mut stream.producers;
+            *duration_s = reply.field("idmp-duration").and_then(number).unwrap_or(*duration_s);
+            *ids_max = reply.field("idmp-maxsize").and_then(number).unwrap_or(*ids_max);
             Some(Step::Groups)
         }
         Step::Groups => {
@@ -239,9 +243,15 @@ fn add_to_stream(stream: &mut Stream, step: &Step, reply: &Reply, count: usize) 
             let group = &mut stream.groups[*at];
             for entry in all {
                 let [name, owner, idle, deliveries] = elements(entry) else { return None };
-                let consumer = consumer_named(owner.text()?, group);
-                let (delivered_ms, deliveries) = (ago(Some(idle))?, number(deliveries)?);
-                group.pending.push(Pending { id: id(name)?, consumer, delivered_ms, deliveries });
+                let (id, deliveries) = (id(name)?, number(deliveries)?);
+                // An entry that XNACK has released has no idle time. The order of release can't be read.
+                let (consumer, delivered_ms) = if *idle == Reply::Integer(-1) {
+                    group.released.push(id);
+                    (Pending::NOBODY, 0)
+                } else {
+                    (consumer_named(owner.text()?, group), ago(Some(idle))?)
+                };
+                group.pending.push(Pending { id, consumer, delivered_ms, deliveries });
             }
             let next = group.pending.last().filter(|_| all.len() == count);
             let next = next.and_then(|last| after(last.id));

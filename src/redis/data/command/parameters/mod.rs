@@ -48,7 +48,7 @@ enum Parameter {
 type Getter = fn(&Parameters<'_>) -> String;
 
 /// The parameters that describe the node, and are not fields of [`Settings`].
-static OTHERS: [(&str, Parameter); 18] = {
+static OTHERS: [(&str, Parameter); 20] = {
     use Parameter::{Fixed, Immutable, Password};
     [
         (
@@ -71,6 +71,9 @@ static OTHERS: [(&str, Parameter); 18] = {
         ("replicaof", Immutable(|_| String::new())),
         ("requirepass", Password),
         ("slaveof", Immutable(|_| String::new())),
+        // Every stream begins with these. XCFGSET changes them for one stream.
+        ("stream-idmp-duration", Fixed(|_| rdb::Producers::default().duration_s.to_string())),
+        ("stream-idmp-maxsize", Fixed(|_| rdb::Producers::default().ids_max.to_string())),
         ("tls-port", Fixed(|_| "0".into())),
         (
             "unixsocket",

@@ -52,7 +52,7 @@ pub(super) fn next_expiry(
     wall_ms: u64,
 ) -> Option<u64> {
     record.visible(wall_ms)?;
-    let of_fields = match deadline_of(&record) {
+    let of_fields = match deadline_of(&record).filter(|_| Kind::of(&record) == Some(Kind::Hash)) {
         // The leader has not logged the next deadline yet.
         Some(deadline) if deadline <= wall_ms => {
             let fields = hashes::fields(without_expired_fields(collection?, wall_ms));

@@ -100,7 +100,11 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
         Value::String(string) => Err(string),
         value => {
             let built = value.kind().and_then(|kind| (descriptor(kind).build)(tx.rng, &value));
-            Ok(built.ok_or(Fixed(MALFORMED))?)
+            let (head, edit) = built.ok_or(Fixed(MALFORMED))?;
+            if head.is_extended {
+                tx.check_upgraded()?;
+            }
+            Ok((head, edit))
         }
     };
     if end.is_some_and(|end| end <= tx.due_ms) {
@@ -144,7 +148,10 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
         }
         // The index of a sorted set has a second element for each member.
         Value::SortedSet(all, _) => charge_collection(&tx.meter, 2 * all.len(), 2 * value.size()),
-        Value::Stream(stream) => charge_collection(&tx.meter, stream.fields.len(), value.size()),
+        Value::Stream(stream) => {
+            let len = stream.fields.len() + stream.producers.names().count();
+            charge_collection(&tx.meter, len, value.size())
+        }
         Value::Module(_) => charge_collection(&tx.meter, 0, value.size()),
         Value::String(string) => tx.meter.allocate_each(string.len(), 3),
     }?;
@@ -153,7 +160,9 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
             all.iter().map(<[u8]>::len).max()
         }
         Value::Module(_) => None,
-        Value::Stream(stream) => stream.fields.iter().map(<[u8]>::len).max(),
+        Value::Stream(stream) => {
+            stream.fields.iter().chain(stream.producers.names()).map(<[u8]>::len).max()
+        }
         Value::String(string) => Some(string.len()),
     };
     if longest > Some(tx.options.limits.value_size_max) {

@@ -8,6 +8,7 @@ use super::{
     descriptor::{PendingEdit, Propagation},
     dump::memory_of_dump,
     kinds::descriptor,
+    streams::guarded::attempt,
 };
 use crate::{
     command::propagated::Commands,
@@ -95,8 +96,17 @@ impl Edited<'_> {
             && meter.check_size(copy_size + memory_of_dump(after)).is_ok()
         {
             // All replicas get the same commands, and each has its own times for the consumers of a stream.
-            let payload = rdb::dump_for(Receiver::ANY_REDIS, &(descriptor.value)(after));
+            let value = (descriptor.value)(after);
+            let payload = rdb::dump_for(Receiver::ANY_REDIS, &value);
             commands.command(&[b"RESTORE", self.key, b"0", &payload, b"REPLACE"]);
+            if after.head.is_extended {
+                drop(payload);
+                let whole = rdb::dump(&value);
+                attempt(("RESTORE", self.key), 3, commands)
+                    .word(b"0")
+                    .word(&whole)
+                    .word(b"REPLACE");
+            }
         }
     }
 }

@@ -91,6 +91,7 @@ fn fill_streams(runner: &mut Runner) {
         runner.run_words(&vec!["EVAL".into(), script.into(), "0".into()]);
     };
     repeat(LEN, "c('XADD', 'stream', n, 'field', ('v'):rep(32))");
+    repeat(LEN, "c('XADD', 'producers', 'IDMP', n % 1000, n, 'MAXLEN', 1, '*', 'f', 'v')");
     repeat(
         1,
         "for _, name in ipairs{'new', 'pending'} do c('XGROUP', 'CREATE', 'stream', name, 0) end",

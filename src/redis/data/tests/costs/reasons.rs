@@ -15,7 +15,7 @@ pub(crate) const REASONS: &[(&str, &str)] = &[
         "Its cost is proportional to its arguments, for which every command is charged.",
         "setnx setex psetex msetnx msetex exists touch watch ping echo hmset hsetnx hsetex httl hpttl hexpiretime
         hpexpiretime lpush lpushx rpushx lset smove smismember zincrby zmscore geopos geohash bitfield_ro bf.loadchunk
-        pubsub|numsub pubsub|shardnumsub function|load",
+        xidmprecord pubsub|numsub pubsub|shardnumsub function|load",
     ),
     (
         "It passes once over each distinct key that it names, and copies nothing large.",

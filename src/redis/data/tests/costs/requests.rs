@@ -125,6 +125,11 @@ fn streams() -> Vec<Words> {
             "XINFO STREAM stream1, XINFO STREAM stream FULL COUNT 0, XINFO STREAM groups FULL",
             "",
         ),
+        with(
+            "XNACK stream pending FAIL",
+            &format!("IDS {LEN} {}", each(LEN, " ", |n| (n + 1).to_string())),
+        ),
+        with("DUMP producers", ""),
         with("XINFO GROUPS groups, XINFO CONSUMERS groups new", ""),
     ]
     .concat()
@@ -294,6 +299,7 @@ pub(crate) fn deletions() -> Vec<Words> {
         with("XDEL stream, XACK stream pending", &each(LEN / 8, " ", |n| (2 * n + 1).to_string())),
         with("LTRIM list 0 0, LREM equal 0 1, XTRIM stream MAXLEN 1", ""),
         with("ZREMRANGEBYRANK zset 1 999, ZREMRANGEBYSCORE zset 0 0, ZREMRANGEBYLEX zset - +", ""),
+        with("XCFGSET producers IDMP-MAXSIZE 1", ""),
         with("XGROUP DESTROY stream pending, XGROUP DELCONSUMER stream pending c", ""),
         with("JSON.DEL array, JSON.DEL array $[0].s, FLUSHDB, FLUSHALL, FUNCTION FLUSH", ""),
         with(

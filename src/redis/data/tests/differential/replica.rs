@@ -226,7 +226,12 @@ fn lines(value: Value, has_entries_read: bool) -> Vec<String> {
                 all.push(format!("{} {:?} {read:?}", text(&group.name), group.last));
                 all.extend(group.consumers.iter().map(|consumer| text(&consumer.name)));
                 all.extend(group.pending.iter().map(|pending| format!("{pending:?}")));
+                all.push(format!("released {:?}", group.released));
             }
+            // A replica counts only the IDs that it has got, and no duplicates.
+            let rdb::Producers { duration_s, ids_max, all: producers, .. } = &stream.producers;
+            all.push(format!("{ids_max} IDs for {duration_s} s"));
+            all.extend(sorted(producers.iter().map(|producer| format!("{producer:?}")).collect()));
             all
         }
         Value::String(value) => vec![text(&value)],

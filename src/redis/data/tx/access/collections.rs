@@ -272,14 +272,24 @@ impl Tx<'_> {
     /// Like [`Tx::edit`], for the consumer groups or the counters of an existing stream. As in Redis, such an edit
     /// wakes no blocked client and aborts no transaction that watches the key.
     pub(crate) fn edit_quietly(&mut self, key: Key<'_>, edit: &mut Edit) {
-        let Some(held) = self.tables.edited(self.db, key).filter(|_| !edit.is_empty()) else {
-            return;
-        };
+        if let Some(held) = self.tables.edited(self.db, key).filter(|_| !edit.is_empty()) {
+            self.quietly(key, held, |tx| tx.use_up((key, held), held.stamp.1, edit));
+        }
+    }
+
+    /// Runs `change`, which changes the collection `held`, unseen by blocked clients and by WATCH.
+    #[inline(always)]
+    pub(super) fn quietly(
+        &mut self,
+        key: Key<'_>,
+        held: EditTarget,
+        change: impl FnOnce(&mut Self),
+    ) {
         if !self.options.leads() {
             return self.stop();
         }
         let waiters = self.options.waiters.take();
-        self.use_up((key, held), held.stamp.1, edit);
+        change(self);
         self.options.waiters = waiters;
         self.tables.keys.on_quiet_edit(self.db, key, held.stamp.0, self.tables.version());
     }
@@ -443,7 +453,7 @@ impl Tx<'_> {
     #[cold]
     fn note_large_edit(&mut self, key: Key<'_>) {
         if let Some((found, header)) = self.tables.keys.find_header(self.db, key)
-            && header.deadline().is_none()
+            && (header.deadline().is_none() || header.kind() == Some(Kind::Stream))
         {
             self.note_loss_if_large(found);
         }
@@ -477,12 +487,19 @@ impl Tx<'_> {
 
 /// Methods for hashes with expiring fields.
 impl Tx<'_> {
-    /// Sets or clears the deadline of a hash, if it exists.
+    /// Sets or clears the deadline of a hash or a stream, if it exists.
     pub(crate) fn set_deadline(&mut self, key: Key<'_>, at_ms: Option<NonZeroU64>) {
         let Some(held) = self.tables.edited(self.db, key) else { return };
-        let base = Base::of(held.stamp.0);
+        let (base, is_of_stream) = (Base::of(held.stamp.0), held.head.kind == Kind::Stream);
         let (hashed, key) = (Some(key), key.bytes);
-        self.change(hashed, |db, version| Change::Deadline { db, version, key, base, at_ms });
+        self.change(hashed, |db, version| Change::Deadline {
+            db,
+            version,
+            key,
+            base,
+            at_ms,
+            is_of_stream,
+        });
     }
 
     /// Handles a hash that has reached its deadline. The leader logs a later deadline, which expires all fields that
@@ -490,6 +507,9 @@ impl Tx<'_> {
     #[cold]
     pub(super) fn expire_fields(&mut self, key: Key<'_>, found: Found) -> Place {
         let held = self.tables.keys.collection(self.db, found);
+        if held.is_some_and(|held| held.head.is_extended) {
+            return self.expire_producers(key, found);
+        }
         let Some(hash) = held.filter(|_| self.options.leads() && !self.only_hides()) else {
             let is_over = held.is_some_and(|hash| hashes::is_empty(self.as_of_now(hash)));
             if !self.only_hides() && !planted(Mutant::HidesFieldAlone) {

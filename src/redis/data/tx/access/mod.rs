@@ -58,6 +58,7 @@ mod records;
 mod request_state;
 mod shards;
 pub(super) mod spilling;
+mod streams;
 
 pub(super) use caller::Caller;
 pub use options::{Mode, NodeInfo, Options};
@@ -68,10 +69,11 @@ pub use records::{Performed, Records};
 pub use request_state::Stop;
 pub(super) use request_state::{Nesting, RequestState};
 
-/// The class and the name of the keyspace notification for a key that was just created. The submodules publish it.
 /// The error for a request that needs `Protocol::NEW_COMMANDS`.
-pub const NEEDS_UPGRADE: &str = "ERR a member runs an earlier release, which does not support this request; upgrade all members first";
+pub const NEEDS_UPGRADE: &str = "ERR a member runs an earlier release, which does not support this request; \
+    upgrade all members first";
 
+/// The class and the name of the keyspace notification for a key that was just created. The submodules publish it.
 const NEW: (Events, &str) = (Events::NEW, "new");
 
 /// Gives commands access to the data, and records their changes for the Raft log.
@@ -214,6 +216,11 @@ impl<'a> Tx<'a> {
         }
         self.outcome.is_unrepeatable = true;
         Err(CommandError::Fixed(NEEDS_UPGRADE))
+    }
+
+    /// Whether the running command is one of the source that this shard follows.
+    pub(crate) const fn is_from_source(&self) -> bool {
+        self.caller.is_source
     }
 
     /// Returns this node's estimate of how often or how recently a key was used, for OBJECT FREQ and OBJECT IDLETIME.

@@ -5,8 +5,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
     collection::{
-        Collection, CollectionHeader, Storage, has_deadline, is_stream, set_tree_size, stored_size,
-        tree_of,
+        Collection, CollectionHeader, Storage, has_deadline, is_extended, is_stream, set_tree_size,
+        stored_size, tree_of,
     },
     expiry::ExpiryBounds,
     header::KeyHeader,
@@ -78,6 +78,8 @@ pub struct Counts {
     /// Number of hashes with expiring fields.
     pub with_deadline: u64,
     pub streams: u64,
+    /// Number of those that are [extended](CollectionHeader::is_extended), and so may have a deadline.
+    pub extended_streams: u64,
 }
 
 /// The sums of the [`Counts`] that each request may need.
@@ -122,7 +124,7 @@ pub struct Found {
 
 impl Counts {
     pub(super) const fn has_expiring(&self) -> bool {
-        self.expiring + self.with_deadline > 0
+        self.expiring + self.with_deadline + self.extended_streams > 0
     }
 
     #[inline(always)]
@@ -140,10 +142,12 @@ impl Counts {
             self.expiring = self.expiring.wrapping_add_signed(by);
             self.ends = self.ends.wrapping_add_signed(i128::from(by) * i128::from(end));
         }
-        if has_deadline(record) {
-            self.with_deadline = self.with_deadline.wrapping_add_signed(by);
-        } else if is_stream(record) {
+        if is_stream(record) {
             self.streams = self.streams.wrapping_add_signed(by);
+            let extended = by * i64::from(is_extended(record));
+            self.extended_streams = self.extended_streams.wrapping_add_signed(extended);
+        } else if has_deadline(record) {
+            self.with_deadline = self.with_deadline.wrapping_add_signed(by);
         }
     }
 }

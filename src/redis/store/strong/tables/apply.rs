@@ -10,6 +10,7 @@ use crate::{
     sequence::Prefetch,
     strong::{
         change::{Change, Copied, StrongDb},
+        collection::is_extended,
         database::Found,
         estimates::Estimates,
         header::KeyHeader,
@@ -95,8 +96,8 @@ impl Tables {
                     self.copy_string((db, key), version, (other, self.keys.key(source), copied));
                 }
             }
-            (Change::Deadline { db, version, base, at_ms, .. }, Some(key)) => {
-                self.apply_deadline((db, key), (base, version), at_ms)
+            (Change::Deadline { db, version, base, at_ms, is_of_stream, .. }, Some(key)) => {
+                self.apply_deadline((db, key), (base, version), (at_ms, is_of_stream))
             }
             (Change::Expire { db, version, at_ms, .. }, Some(key)) => {
                 self.splice(db, key, version, (0, &[]), |_| at_ms);
@@ -139,6 +140,7 @@ impl Tables {
     ) -> &[u8] {
         if record.is_collection {
             self.has_had_collections = true;
+            self.has_had_extended_streams |= is_extended(record);
         }
         self.save(db, key, found, record.encoded_size());
         self.announce(db, key, record.version);

@@ -172,10 +172,11 @@ impl Tables {
         &mut self,
         (db, key): (StrongDb, Key<'_>),
         (base, version): (Base, Version),
-        deadline: Option<NonZeroU64>,
+        (deadline, is_extended): (Option<NonZeroU64>, bool),
     ) {
+        let kind = if is_extended { Kind::Stream } else { Kind::Hash };
         let new_head = |head: CollectionHeader| {
-            (head.kind == Kind::Hash).then_some(CollectionHeader { deadline, ..head })
+            (head.kind == kind).then_some(CollectionHeader { deadline, is_extended, ..head })
         };
         self.store_again((db, key.bytes, base), ((db, key), version), new_head);
     }

@@ -31,6 +31,8 @@ pub struct Tables {
     pub old_values: OldValues,
     /// Whether these tables have ever held a collection. Until then, there are no edits to prefetch.
     has_had_collections: bool,
+    /// Whether they have ever held an extended stream, so that the log may have what release 0.4.0 can't read.
+    pub has_had_extended_streams: bool,
     /// Whether these tables have ever applied a change of the following state. The simulator's checks need that to tell
     /// a cluster that a cut-over has opened from one that has not begun to follow.
     pub has_had_following: bool,
@@ -63,6 +65,7 @@ impl Tables {
             metadata: Metadata::default(),
             old_values: OldValues::default(),
             has_had_collections: false,
+            has_had_extended_streams: false,
             has_had_following: false,
             estimates: Estimates::default(),
             cursors: Cursors::default(),

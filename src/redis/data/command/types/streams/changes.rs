@@ -138,7 +138,13 @@ impl Changes {
         edit
     }
 
-    fn put(&mut self, key: &[u8], value: &[u8]) -> bool {
+    /// Removes all elements that start with `start`.
+    pub(super) fn remove_all(&mut self, start: &[u8]) {
+        self.set(start, Change::RemoveAll);
+    }
+
+    /// Stores an element. Returns false if these changes already include its key.
+    pub(super) fn put(&mut self, key: &[u8], value: &[u8]) -> bool {
         self.set(key, Change::Put(Bytes::from(value)))
     }
 

@@ -169,7 +169,7 @@ impl Claims {
             }
             (Some(_), _)
                 if current.map_or(self.claim_options.is_forced, |old| {
-                    old.idle_ms(wall_ms) >= idle_min_ms
+                    old.is_idle(idle_min_ms, wall_ms)
                 }) =>
             {
                 let before = current.map_or(1, |old| old.deliveries);

@@ -32,6 +32,7 @@ fn stream_of(whole: Whole) -> Stream {
         deleted_max: pair(whole.max_deleted_id),
         added: whole.entries_added,
         groups: whole.groups.into_iter().map(group_of).collect(),
+        producers: whole.producers,
         ..Stream::default()
     };
     for WholeEntry { id, fields } in whole.entries {
@@ -45,21 +46,24 @@ fn stream_of(whole: Whole) -> Stream {
     stream
 }
 
-fn group_of(WholeGroup { name, last_id, entries_read, consumers }: WholeGroup) -> Group {
+fn group_of(WholeGroup { name, last_id, entries_read, consumers, released }: WholeGroup) -> Group {
     let mut group = Group { name, last: pair(last_id), read: entries_read, ..Group::default() };
+    let of = |consumer| {
+        move |WholePending { id, delivered_ms, deliveries }| Pending {
+            id: pair(id),
+            consumer,
+            delivered_ms,
+            deliveries,
+        }
+    };
     for (consumer, WholeConsumer { name, seen_ms, active_ms, pending }) in
         consumers.into_iter().enumerate()
     {
         group.consumers.push(Consumer { name, seen_ms, active_ms });
-        group.pending.extend(pending.into_iter().map(
-            |WholePending { id, delivered_ms, deliveries }| Pending {
-                id: pair(id),
-                consumer,
-                delivered_ms,
-                deliveries,
-            },
-        ));
+        group.pending.extend(pending.into_iter().map(of(consumer)));
     }
+    group.released = released.iter().map(|pending| pair(pending.id)).collect();
+    group.pending.extend(released.into_iter().map(of(Pending::NOBODY)));
     group.pending.sort_unstable_by_key(|pending| pending.id);
     group
 }
@@ -76,6 +80,7 @@ fn owned_stream_of(stream: &Stream) -> Whole {
         max_deleted_id: id(stream.deleted_max),
         entries_added: stream.added,
         groups: stream.groups.iter().map(owned_group_of).collect(),
+        producers: stream.producers.clone(),
     }
 }
 
@@ -93,11 +98,20 @@ fn owned_group_of(group: &Group) -> WholeGroup {
             consumer.pending.push(WholePending { id: id(at), delivered_ms, deliveries });
         }
     }
+    let released = group.released.iter().filter_map(|at| {
+        let index = group.pending.binary_search_by_key(at, |pending| pending.id).ok()?;
+        Some(WholePending {
+            id: id(*at),
+            delivered_ms: 0,
+            deliveries: group.pending[index].deliveries,
+        })
+    });
     WholeGroup {
         name: group.name.clone(),
         last_id: id(group.last),
         entries_read: group.read,
         consumers,
+        released: released.collect(),
     }
 }
 

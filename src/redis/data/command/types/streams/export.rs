@@ -3,13 +3,15 @@
 use super::{
     fields::Reader,
     id::Id,
-    layout::{Consumer, GROUP, Group, GroupPart, Pending},
+    layout::{Consumer, GROUP, Group, GroupPart, PRODUCER, Pending},
+    producers::{Idempotence, Producer, producers},
     propagation::has_whole_groups,
     stream::Stream,
 };
 use crate::{
     rdb::{
-        Receiver, encode,
+        Receiver,
+        encode::{self, Encoding},
         output::{Output, number},
     },
     store::sequence::Sequence,
@@ -22,11 +24,33 @@ const RUN: usize = 128;
 /// counts the items of a list that earlier steps have written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
-    Node { done: usize },
-    Group { group: usize },
-    Pending { group: usize, done: usize },
-    Consumer { group: usize, consumer: usize },
-    Owned { group: usize, consumer: usize, done: usize },
+    Node {
+        done: usize,
+    },
+    Group {
+        group: usize,
+    },
+    Pending {
+        group: usize,
+        done: usize,
+    },
+    Consumer {
+        group: usize,
+        consumer: usize,
+    },
+    Owned {
+        group: usize,
+        consumer: usize,
+        done: usize,
+    },
+    /// The IDs of the released entries. They end the group, or else begin the list of the consumer with the empty name.
+    Released {
+        group: usize,
+        done: usize,
+    },
+    Producer {
+        producer: usize,
+    },
 }
 
 /// Returns the number of entries in the node that follows the first `done` entries, which is 0 at the end.
@@ -51,14 +75,16 @@ impl Step {
     pub(crate) fn write(
         self,
         all: Sequence<'_>,
-        receiver: Receiver,
+        (encoding, receiver): (Encoding, Receiver),
         out: &mut impl Output,
     ) -> Option<Self> {
         let stream = Stream { all };
         Some(match self {
             Self::Node { done } => node(stream, done, receiver, out),
             Self::Group { group } => {
-                let (name, stored) = group_at(stream, group)?;
+                let Some((name, stored)) = group_at(stream, group) else {
+                    return encoding.has_producers().then(|| begin_producers(stream, out));
+                };
                 let progress = (pair(stored.last_id), stream.summary().capped(stored.entries_read));
                 encode::group(&name, progress, stream.pending_count(stored, None), receiver, out);
                 Self::Pending { group, done: 0 }
@@ -75,17 +101,11 @@ impl Step {
                 if !is_last {
                     return Some(Self::Pending { group, done: done + RUN });
                 }
-                number(stream.consumers(stored).len() as u64, out);
-                Self::Consumer { group, consumer: 0 }
+                begin_consumers((stream, stored), group, (encoding, receiver), out)
             }
             Self::Consumer { group, consumer } => {
                 let (_, stored) = group_at(stream, group)?;
-                let Some((name, one)) = consumer_at(stream, stored, consumer) else {
-                    return Some(Self::Group { group: group + 1 });
-                };
-                let pending_count = stream.pending_count(stored, Some(one));
-                encode::consumer(&name, (one.seen_ms, one.active_ms), pending_count, receiver, out);
-                Self::Owned { group, consumer, done: 0 }
+                begin_consumer((stream, stored), (group, consumer), (encoding, receiver), out)
             }
             Self::Owned { group, consumer, done } => {
                 let (_, stored) = group_at(stream, group)?;
@@ -99,8 +119,99 @@ impl Step {
                     Self::Owned { group, consumer, done: done + RUN }
                 }
             }
+            Self::Released { group, done } => {
+                released((stream, group_at(stream, group)?.1), (group, done), encoding, out)
+            }
+            Self::Producer { producer: index } => return producer(stream, index, out),
         })
     }
+}
+
+/// Returns the number of released entries that the consumer with the empty name gets in this encoding.
+fn nameless_share((stream, stored): (Stream<'_>, Group), encoding: Encoding) -> usize {
+    if encoding.has_released() { 0 } else { stream.released(stored).len() }
+}
+
+/// Writes the number of consumers. Also begins the one with the empty name, if it exists only for released entries.
+fn begin_consumers(
+    (stream, stored): (Stream<'_>, Group),
+    group: usize,
+    (encoding, receiver): (Encoding, Receiver),
+    out: &mut impl Output,
+) -> Step {
+    let share = nameless_share((stream, stored), encoding);
+    let adds_nameless = share > 0 && stream.consumer(stored, b"").is_none();
+    number(stream.consumers(stored).len() as u64 + u64::from(adds_nameless), out);
+    if !adds_nameless {
+        return Step::Consumer { group, consumer: 0 };
+    }
+    encode::consumer(b"", (0, None), share, receiver, out);
+    Step::Released { group, done: 0 }
+}
+
+/// Writes the start of a consumer or, after the last one, that of the list of released entries.
+fn begin_consumer(
+    (stream, stored): (Stream<'_>, Group),
+    (group, consumer): (usize, usize),
+    (encoding, receiver): (Encoding, Receiver),
+    out: &mut impl Output,
+) -> Step {
+    let Some((name, one)) = consumer_at(stream, stored, consumer) else {
+        if !encoding.has_released() {
+            return Step::Group { group: group + 1 };
+        }
+        number(stream.released(stored).len() as u64, out);
+        return Step::Released { group, done: 0 };
+    };
+    let share = if name.is_empty() { nameless_share((stream, stored), encoding) } else { 0 };
+    let pending_count = stream.pending_count(stored, Some(one)) + share;
+    encode::consumer(&name, (one.seen_ms, one.active_ms), pending_count, receiver, out);
+    if share > 0 {
+        Step::Released { group, done: 0 }
+    } else {
+        Step::Owned { group, consumer, done: 0 }
+    }
+}
+
+/// Writes the IDs of the released entries that follow the first `done`.
+fn released(
+    (stream, stored): (Stream<'_>, Group),
+    (group, done): (usize, usize),
+    encoding: Encoding,
+    out: &mut impl Output,
+) -> Step {
+    let ranks = stream.released_ranks(stored);
+    let some = ranks.start + done..ranks.end.min(ranks.start + done + RUN);
+    stream.released_at(stored, some).for_each(|(_, id)| out.put(&encode::raw_id(pair(id))));
+    if done + RUN < ranks.len() {
+        Step::Released { group, done: done + RUN }
+    } else if encoding.has_released() {
+        Step::Group { group: group + 1 }
+    } else if stream.consumer(stored, b"").is_some() {
+        // The empty name is the first.
+        Step::Owned { group, consumer: 0, done: 0 }
+    } else {
+        Step::Consumer { group, consumer: 0 }
+    }
+}
+
+fn begin_producers(stream: Stream<'_>, out: &mut impl Output) -> Step {
+    let window = Idempotence::of(stream).window;
+    encode::begin_producers((window.duration_s, window.ids_max), producers(stream).len(), out);
+    Step::Producer { producer: 0 }
+}
+
+/// Writes the producer with this index or, after the last one, the end of the stream.
+fn producer(stream: Stream<'_>, index: usize, out: &mut impl Output) -> Option<Step> {
+    let Some(element) = stream.all.range(stream.ranks(&[PRODUCER])).nth(index) else {
+        let own = Idempotence::of(stream);
+        encode::end_producers((own.added(stream), own.duplicates), out);
+        return None;
+    };
+    let (name, producer) = Producer::read(element);
+    let messages = producer.messages(stream).into_iter();
+    encode::producer(name, messages.map(|message| (message.name, pair(message.entry))), out);
+    Some(Step::Producer { producer: index + 1 })
 }
 
 /// Writes the node that follows the first `done` entries or, after the last node, all that precedes the first group.

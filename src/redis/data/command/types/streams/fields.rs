@@ -39,6 +39,12 @@ impl Writer {
     }
 
     #[inline]
+    pub(super) fn bytes(mut self, bytes: &[u8]) -> Self {
+        self.0.extend_from_slice_copy(bytes);
+        self
+    }
+
+    #[inline]
     pub(super) fn number(mut self, number: u64) -> Self {
         self.push_number(number);
         self

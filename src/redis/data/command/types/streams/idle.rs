@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::{
     fields::Reader,
     id::Id,
-    layout::{Group, Pending},
+    layout::{Group, Pending, RELEASED},
     stream::Stream,
 };
 
@@ -25,7 +25,7 @@ pub(super) const DROPPED_MAX: usize = 100;
 /// The result of a search for idle entries.
 #[derive(Debug)]
 pub(super) struct Idle {
-    /// The entries to claim, by delivery time and then by ID.
+    /// The entries to claim: the released ones in their order, and then the others by delivery time and ID.
     pub(super) entries: Vec<Pending>,
     /// The pending entries to drop, in the same order.
     pub(super) deleted: Vec<Pending>,
@@ -105,6 +105,7 @@ impl Oldest {
     }
 }
 
-const fn order(pending: Pending) -> (u64, Id) {
-    (pending.delivered_ms, pending.id)
+/// A turn is less than `RELEASED`, so the released entries come first.
+fn order(pending: Pending) -> (u64, Id) {
+    (pending.turn().unwrap_or_else(|| pending.delivered_ms.saturating_add(RELEASED)), pending.id)
 }

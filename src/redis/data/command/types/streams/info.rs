@@ -7,6 +7,7 @@ use super::{
     id::Id,
     layout::{Consumer, Group},
     nodes::NODE_LEN_MAX,
+    producers::{Idempotence, producers},
     progress::Summary,
     stream::{ALL_IDS, Stream},
     words::{NO_KEY, name, no_group},
@@ -29,7 +30,7 @@ const PENDING_SIZE: usize = 32;
 const DESCRIPTION_SIZE: usize = 96;
 
 pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, mut room) = (key(tx, args, 2)?, Room::for_reply(tx));
+    let (key, wall_ms, mut room) = (key(tx, args, 2)?, tx.options.wall_ms, Room::for_reply(tx));
     let stream = existing(tx, key)?;
     let (full, entries) = (full_count(args)?, stream.entries());
     if let Some(count_max) = full {
@@ -49,7 +50,7 @@ pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     }
     let (summary, shapes, entries) = (stream.summary(), stream.shapes(), stream.all.range(entries));
     let nodes = entries.len().div_ceil(NODE_LEN_MAX);
-    reply.map(if full.is_some() { 9 } else { 10 });
+    reply.map(if full.is_some() { 15 } else { 16 });
     put_count("length", entries.len(), reply);
     put_count("radix-tree-keys", nodes, reply);
     put_count("radix-tree-nodes", nodes + 1, reply);
@@ -57,12 +58,13 @@ pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     put_id("max-deleted-entry-id", summary.max_deleted_id, reply);
     put_number("entries-added", Some(summary.added as i64), reply);
     put_id("recorded-first-entry-id", summary.first_id, reply);
+    put_producers(stream, wall_ms, reply);
     if let Some(count_max) = full {
         reply.bulk(b"entries");
         shapes.write(entries.take(count_max), reply);
         put_list("groups", stream.groups().len(), reply);
         for (name, group) in stream.groups() {
-            reply.map(7);
+            reply.map(8);
             put_name(&name, reply);
             put_progress(summary, group, reply);
             put_pending((stream, group), None, count_max, reply);
@@ -144,8 +146,22 @@ fn put_consumers((stream, group): (Stream<'_>, Group), count_max: usize, reply: 
     }
 }
 
-/// Writes the two fields `pel-count` and `pending`. Without an `owner`, the list covers the whole group and names the
-/// consumer of each entry.
+/// Writes the six fields about idempotent producers. They leave out what has expired at `wall_ms` and is still stored.
+fn put_producers(stream: Stream<'_>, wall_ms: u64, reply: Reply<'_, '_>) {
+    let (own, mut active, mut tracked) = (Idempotence::of(stream), 0, 0);
+    for count in producers(stream).map(|(_, producer)| producer.tracked(stream, wall_ms)) {
+        (active, tracked) = (active + usize::from(count > 0), tracked + count);
+    }
+    put_number("idmp-duration", Some(own.window.duration_s as i64), reply);
+    put_number("idmp-maxsize", Some(own.window.ids_max as i64), reply);
+    put_count("pids-tracked", active, reply);
+    put_count("iids-tracked", tracked, reply);
+    put_number("iids-added", Some(own.added(stream) as i64), reply);
+    put_number("iids-duplicates", Some(own.duplicates as i64), reply);
+}
+
+/// Writes the fields `pel-count` and `pending`. Without an `owner`, the list covers the whole group and names the
+/// consumer of each entry, and `nacked-count` precedes it.
 fn put_pending(
     (stream, group): (Stream<'_>, Group),
     owner: Option<Consumer>,
@@ -154,6 +170,9 @@ fn put_pending(
 ) {
     let all = stream.pending_in(group, owner, ALL_IDS);
     put_count("pel-count", all.len(), reply);
+    if owner.is_none() {
+        put_count("nacked-count", stream.released(group).len(), reply);
+    }
     put_list("pending", all.len().min(count_max), reply);
     for pending in all.take(count_max) {
         reply.array(3 + usize::from(owner.is_none()));

@@ -8,11 +8,20 @@ use super::{
 use crate::store::strong::{CollectionHeader, Kind};
 
 pub(super) const STREAM: CollectionHeader = CollectionHeader::plain(Kind::Stream);
+pub(super) const EXTENDED_STREAM: CollectionHeader =
+    CollectionHeader { is_extended: true, ..STREAM };
 
 pub(super) const METADATA: u8 = 0;
 pub(super) const SHAPE: u8 = 1;
 pub(super) const GROUP: u8 = 2;
 pub(super) const OF_GROUP: u8 = 3;
+pub(super) const IDEMPOTENCE: u8 = 4;
+pub(super) const PRODUCER: u8 = 5;
+pub(super) const MESSAGE: u8 = 6;
+/// The owner of a released entry is this number plus the entry's *turn*, which rises with each release in its group.
+pub(super) const RELEASED: u64 = 1 << 56;
+/// The highest delivery count, which XNACK FATAL sets.
+pub(super) const DELIVERIES_MAX: u64 = i64::MAX as u64;
 /// The last byte of a group whose `entries_read` can be trusted. Earlier releases miscount after XTRIM and XDEL. They
 /// ignore this byte, and drop it when they change the group.
 const COUNTED_RIGHT: u8 = 1;
@@ -60,7 +69,7 @@ pub(super) struct Consumer {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pending {
     pub(super) id: Id,
-    /// The number of the consumer that owns the entry.
+    /// The number of the consumer that owns the entry, or at least `RELEASED`.
     pub(super) owner: u64,
     pub(super) delivered_ms: u64,
     pub(super) deliveries: u64,
@@ -123,8 +132,23 @@ impl Consumer {
 }
 
 impl Pending {
+    pub(super) const fn released(id: Id, turn: u64, deliveries: u64) -> Self {
+        Self { id, owner: RELEASED + turn, delivered_ms: 0, deliveries }
+    }
+
+    /// Returns the entry's place in the order of release, unless a consumer owns it.
+    pub(super) const fn turn(self) -> Option<u64> {
+        self.owner.checked_sub(RELEASED)
+    }
+
+    /// Whether XCLAIM and XPENDING take the entry to have been idle for `idle_min_ms`. A released one always has.
+    pub(super) const fn is_idle(self, idle_min_ms: u64, wall_ms: u64) -> bool {
+        self.idle_ms(wall_ms) >= idle_min_ms || self.turn().is_some()
+    }
+
     pub(super) fn value(self) -> Writer {
-        Writer::new().number(self.owner).number(self.delivered_ms).number(self.deliveries)
+        let deliveries = self.deliveries.min(DELIVERIES_MAX);
+        Writer::new().number(self.owner).number(self.delivered_ms).number(deliveries)
     }
 
     pub(super) fn read(id: Id, mut value: Reader<'_>) -> Self {

@@ -10,6 +10,9 @@
 //!   3 group number 1 consumer number its name as a word
 //!   3 group number 2 id              consumer number, delivered ms, deliveries
 //!   3 group number 3 consumer number id
+//!   4                                seconds, most ids, ids of former producers, duplicates, next producer, cursor
+//!   5 hash word                      producer number, ids recorded, seconds, most ids
+//!   6 producer number hash word      serial number, id of the entry
 //!   id                               shape u8, each value as a word
 //!   id                               0, how many fields, each name and value as a word
 //! ```
@@ -17,6 +20,9 @@
 //! list of field names that entries share, and shape n has rank n. An ID starts with a byte above 127, so the entries
 //! come last, and XADD is a single push: the stream's last ID and its count of added entries are derived from the first
 //! element and the entries.
+//!
+//! An entry that XNACK has released is pending for a consumer number that no consumer has. Such entries, and the
+//! elements 4 to 6 of the module `producers`, occur only in a stream whose header says that it is extended.
 
 mod allowance;
 mod changes;
@@ -28,6 +34,7 @@ mod id;
 mod idle;
 mod layout;
 mod nodes;
+mod producers;
 mod progress;
 mod references;
 mod stream;
@@ -38,15 +45,19 @@ mod claiming;
 mod deleting;
 mod delivering;
 mod groups;
+pub(super) mod guarded;
+mod idempotence;
 mod info;
 mod pending;
 mod propagation;
 mod reading;
+mod releasing;
 mod request;
 mod writing;
 
 pub(crate) use delivering::wakes_group;
 pub(crate) use id::Id;
+pub(crate) use producers::expire as expire_producers;
 pub(super) use propagation::{has_whole_groups, propagate, raise_entries_read};
 pub(crate) use reading::wakes_reader;
 pub use request::may_block;
@@ -59,7 +70,7 @@ use crate::command::spec::{Group, Spec, count, joined, rows, specs};
 pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
     "xadd" -5 [1 0 1 Change] "write denyoom fast" "stream"
         "XADD key [options] *|id field value ..."
-        "Add an entry and return its ID; options: NOMKSTREAM and those of XTRIM"
+        "Add an entry and return its ID; options: NOMKSTREAM, IDMP producer id, IDMPAUTO producer, those of XTRIM"
         writing::xadd;
     "xlen" 2 [1 0 1 Look] "readonly fast" "stream"
         "XLEN key" "Count the entries of a stream"
@@ -89,6 +100,13 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
     "xsetid" -3 [1 0 1 Change] "write denyoom fast" "stream"
         "XSETID key id [options]" "Set the last ID of a stream; options: ENTRIESADDED n, MAXDELETEDID id"
         writing::xsetid;
+    "xcfgset" -2 [1 0 1 Change] "write fast" "stream"
+        "XCFGSET key [options]"
+        "Set how long and how many idempotent IDs are kept; options: IDMP-DURATION seconds, IDMP-MAXSIZE n"
+        idempotence::xcfgset;
+    "xidmprecord" 5 [1 0 1 Change] "write denyoom fast" "stream"
+        "XIDMPRECORD key producer idempotent-id id" "Record an idempotent ID for an existing entry"
+        idempotence::xidmprecord;
     "xgroup" -2 [] "" ""
         "XGROUP subcommand [argument ...]" "Create and delete groups and consumers; see XGROUP HELP";
     "xreadgroup" -7 [4 -1 1 Read "STREAMS"] "write blocking movablekeys" "stream"
@@ -101,6 +119,10 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
     "xackdel" -6 [1 0 1 ChangeAndRemove] "write fast" "stream"
         "XACKDEL key group [policy] IDS n id ..." "Acknowledge pending entries, and delete them as XDELEX does"
         deleting::xackdel;
+    "xnack" -7 [1 0 1 Change] "write fast" "stream"
+        "XNACK key group mode IDS n id ..."
+        "Release pending entries for others to claim; the mode is SILENT, FAIL or FATAL; options: RETRYCOUNT n, FORCE"
+        releasing::xnack;
     "xpending" -3 [1 0 1 Read] "readonly" "stream"
         "XPENDING key group [filter]"
         "Summarize the pending entries, or list them with the filter [IDLE ms] start end count [consumer]"

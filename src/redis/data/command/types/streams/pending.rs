@@ -94,7 +94,7 @@ fn list<'a>(
     let owner = filter.consumer.and_then(|name| stream.consumer(group, name));
     let count_max = if filter.consumer.is_some() && owner.is_none() { 0 } else { filter.count_max };
     let all = stream.pending_in(group, owner, filter.ids).inspect(|_| tried += 1);
-    let idle = all.filter(|pending| pending.idle_ms(tx.options.wall_ms) >= filter.idle_min_ms);
+    let idle = all.filter(|pending| pending.is_idle(filter.idle_min_ms, tx.options.wall_ms));
     let found = Vec::from_iter(
         idle.take(count_max).take_while(|_| tx.meter.allocate(MEMORY_PER_LISTED).is_ok()),
     );
@@ -107,7 +107,8 @@ fn list<'a>(
         reply.array(4);
         pending.id.write(reply);
         reply.bulk(stream.owner_name(group, pending));
-        reply.integer(pending.idle_ms(tx.options.wall_ms) as i64);
+        let idle_ms = pending.idle_ms(tx.options.wall_ms) as i64;
+        reply.integer(if pending.turn().is_some() { -1 } else { idle_ms });
         reply.integer(pending.deliveries as i64);
     }
     tx.outcome.charge(tried, 0);

@@ -1,7 +1,7 @@
 //! The Redis commands for an edit of a stream.
 //!
 //! As in Redis' own replication, a pending entry is set with XCLAIM FORCE, and the times at which a consumer was seen
-//! and active are the replica's own.
+//! and active are the replica's own. A replica also expires the IDs of producers by itself, and counts no duplicates.
 //!
 //! A slot move pushes the elements of a stream in their order, so its metadata and groups arrive before its entries.
 //! Commands can't build that: XCLAIM needs the entry, and XADD an ID above the last one. So up to its first entries
@@ -14,8 +14,13 @@ use smallvec::SmallVec;
 use super::{
     entries::Shapes,
     fields::{ID_START, Reader},
+    guarded::{self, attempt, write_id},
     id::Id,
-    layout::{GROUP, Group, GroupPart, METADATA, Metadata, OF_GROUP, Pending, SHAPE},
+    layout::{
+        GROUP, Group, GroupPart, IDEMPOTENCE, MESSAGE, METADATA, Metadata, OF_GROUP, PRODUCER,
+        Pending, SHAPE,
+    },
+    producers::{Idempotence, Message, Producer, Window},
     stream::Stream,
 };
 use crate::command::types::descriptor::Propagation;
@@ -38,6 +43,10 @@ struct Parts<'a> {
     consumers: SmallVec<(u64, u64, &'a [u8]), 1>,
     /// Each pending entry with the number of its group.
     pending: SmallVec<(u64, Pending), 2>,
+    window: Option<Window>,
+    /// A command records one idempotent ID, and changes its producer in the same edit.
+    producer: Option<&'a [u8]>,
+    message: Option<&'a [u8]>,
 }
 
 /// What XSETID sets.
@@ -82,6 +91,7 @@ pub(in crate::command::types) fn propagate<'a>(
     if !is_backfill && diff.added().count() == count && diff.removed().next().is_none() {
         return Propagation::Written;
     }
+    change_producers(key, stream, &added, commands);
     change_groups(key, stream, (&added, &Parts::removed(stream, diff, &added)), commands);
     let (new, len) = (added.metadata.unwrap_or(old), stream.entries().len() + count);
     let may_trim = new.max_deleted_id == old.max_deleted_id;
@@ -139,9 +149,23 @@ fn is_shape(element: &[u8]) -> bool {
     element.first() == Some(&SHAPE)
 }
 
-fn write_id<'c, 'a>(id: Id, commands: &'c mut Commands<'a>) -> &'c mut Commands<'a> {
-    id.with_text(|text| _ = commands.word(text));
-    commands
+/// Writes XCFGSET if the edit changes the settings, and XIDMPRECORD if it records an idempotent ID.
+#[inline]
+fn change_producers(
+    key: &[u8],
+    stream: Stream<'_>,
+    added: &Parts<'_>,
+    commands: &mut Commands<'_>,
+) {
+    if let Some(window) = added.window.filter(|new| *new != Idempotence::of(stream).window) {
+        attempt(("XCFGSET", key), 4, commands).word(b"IDMP-DURATION").number(window.duration_s);
+        commands.word(b"IDMP-MAXSIZE").number(window.ids_max);
+    }
+    if let Some((producer, message)) = added.producer.zip(added.message) {
+        let ((producer, _), message) = (Producer::read(producer), Message::read(message));
+        attempt(("XIDMPRECORD", key), 3, commands).word(producer).word(message.name);
+        write_id(message.entry, commands);
+    }
 }
 
 /// Writes XADD for each new entry. Returns their number and the last ID, or 0-0 if there is none.
@@ -240,7 +264,8 @@ fn write_group(
     write_id(group.last_id, commands).word(b"ENTRIESREAD").number(read);
 }
 
-/// Writes XCLAIM for pending entries of one group. Neighbours that differ only in their IDs share a command.
+/// Writes XCLAIM for pending entries of one group, and XNACK for released ones. Neighbours that differ only in their
+/// IDs share a command.
 fn claim(
     (key, group_name): (&[u8], &[u8]),
     (stream, added): (Stream<'_>, &Parts<'_>),
@@ -248,8 +273,13 @@ fn claim(
     commands: &mut Commands<'_>,
 ) {
     let state = |it: &(u64, Pending)| (it.1.owner, it.1.delivered_ms, it.1.deliveries);
+    let mut released = Vec::new();
     for some in pending.chunk_by(|a, b| state(a) == state(b)).flat_map(batches) {
         let (number, first) = some[0];
+        if first.turn().is_some() {
+            released.push(first);
+            continue;
+        }
         let new = added.consumers.iter().find(|it| (it.0, it.1) == (number, first.owner));
         let group = Group { number, last_id: Id::MIN, entries_read: None };
         let owner = new.map_or_else(|| stream.owner_name(group, first), |it| it.2);
@@ -259,12 +289,16 @@ fn claim(
         commands.word(b"RETRYCOUNT").number(first.deliveries.min(i64::MAX as u64));
         commands.word(b"FORCE").word(b"JUSTID");
     }
+    if !released.is_empty() {
+        guarded::release((key, group_name), released, commands);
+    }
 }
 
 impl<'a> Parts<'a> {
-    /// Collects the elements that an edit removes or replaces. Skips those of the groups that it destroys.
+    /// Collects the elements that an edit removes or replaces. Skips those of producers, and of the groups that it
+    /// destroys.
     fn removed(stream: Stream<'a>, diff: &Diff<'_>, added: &Parts<'_>) -> Self {
-        let (mut removed, end) = (Self::default(), stream.entries().start);
+        let (mut removed, end) = (Self::default(), stream.all.rank_of(&[IDEMPOTENCE]));
         for ranks in diff.removed() {
             let mut elements = stream.all.range(ranks.start..ranks.end.min(end));
             while let Some(element) = elements.next() {
@@ -293,6 +327,9 @@ impl<'a> Parts<'a> {
                 (group, PENDING) => self.pending.push((group, Pending::read(fields.id(), fields))),
                 _ => {}
             },
+            IDEMPOTENCE => self.window = Some(Idempotence::read(element).window),
+            PRODUCER => self.producer = Some(element),
+            MESSAGE => self.message = Some(element),
             _ => {}
         }
     }

@@ -7,7 +7,7 @@ use super::{
     entries::Shapes,
     fields::{ID_START, Reader, Writer},
     id::Id,
-    layout::{Consumer, GROUP, Group, GroupPart, Metadata, Pending},
+    layout::{Consumer, GROUP, Group, GroupPart, Metadata, Pending, RELEASED},
     progress::{COUNT_MAX, Summary},
 };
 use crate::{
@@ -234,6 +234,9 @@ impl<'a> Stream<'a> {
             (Position::of(self.all, &owned_start), Position::of(self.all, &names_start));
         std::iter::from_fn(move || {
             let (owner, first) = (owned.behind(&owned_start)?.number(), owned.rank());
+            if owner >= RELEASED {
+                return None;
+            }
             owned.advance_to(&group.owned_by(owner + 1));
             let key = group.part(GroupPart::Names).number(owner);
             names.advance_to(&key);
@@ -241,6 +244,32 @@ impl<'a> Stream<'a> {
         })
     }
 
+    /// Iterates over the turns and IDs of the entries that XNACK has released, in the order of their release.
+    pub(super) fn released(
+        self,
+        group: Group,
+    ) -> impl ExactSizeIterator<Item = (u64, Id)> + DoubleEndedIterator + use<'a> {
+        self.released_at(group, self.released_ranks(group))
+    }
+
+    pub(super) fn released_ranks(self, group: Group) -> Range<usize> {
+        self.all.rank_of(&group.owned_by(RELEASED))..self.ranks(&group.part(GroupPart::Owned)).end
+    }
+
+    /// Like `released`, for some of the `released_ranks`.
+    pub(super) fn released_at(
+        self,
+        group: Group,
+        ranks: Range<usize>,
+    ) -> impl ExactSizeIterator<Item = (u64, Id)> + DoubleEndedIterator + use<'a> {
+        let size = group.part(GroupPart::Owned).len();
+        self.all.range(ranks).map(move |element| {
+            let mut fields = Reader::behind(element, size);
+            (fields.number() - RELEASED, fields.id())
+        })
+    }
+
+    /// Returns the name of an entry's consumer, which is empty for a released entry.
     pub(super) fn owner_name(self, group: Group, pending: Pending) -> &'a [u8] {
         self.value(&group.part(GroupPart::Names).number(pending.owner)).unwrap_or_default().word()
     }

@@ -1,11 +1,14 @@
 //! A whole stream as plain owned values, for the code that reads and writes Redis' own formats.
 
+use std::num::NonZeroU64;
+
 use super::{
     changes::Changes,
     entries::Shapes,
     fields::Writer,
     id::Id,
-    layout::{Consumer, Group, Metadata, Pending, STREAM},
+    layout::{Consumer, EXTENDED_STREAM, Group, Metadata, Pending, STREAM},
+    producers,
     stream::{ALL_IDS, Stream},
 };
 use crate::store::{
@@ -22,6 +25,7 @@ pub(crate) struct Whole {
     pub(crate) max_deleted_id: Id,
     pub(crate) entries_added: u64,
     pub(crate) groups: Vec<WholeGroup>,
+    pub(crate) producers: rdb::Producers,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +42,8 @@ pub(crate) struct WholeGroup {
     /// The group's `entries-read`, or `None` if it is unknown, where Redis has -1.
     pub(crate) entries_read: Option<u64>,
     pub(crate) consumers: Vec<WholeConsumer>,
+    /// The pending entries that XNACK has released, in the order of their release.
+    pub(crate) released: Vec<WholePending>,
 }
 
 /// A consumer. Its times are Unix milliseconds.
@@ -47,7 +53,7 @@ pub(crate) struct WholeConsumer {
     pub(crate) seen_ms: u64,
     /// When the consumer last received an entry, or `None` if it never has, where Redis has -1.
     pub(crate) active_ms: Option<u64>,
-    /// The consumer's pending entries. A group's pending entries are those of all its consumers.
+    /// The consumer's pending entries. Those of a group are these and the released ones.
     pub(crate) pending: Vec<WholePending>,
 }
 
@@ -68,17 +74,21 @@ pub(crate) fn whole(collection: Collection<'_>) -> Whole {
         let fields = entry.fields().map(|(name, value)| (name.to_vec(), value.to_vec()));
         WholeEntry { id: entry.id, fields: fields.collect() }
     });
+    let plain = |Pending { id, delivered_ms, deliveries, .. }| WholePending {
+        id,
+        delivered_ms,
+        deliveries,
+    };
     let groups = stream.groups().map(|(name, group)| {
         let consumers = stream.consumers(group).map(|(name, consumer)| {
-            let pending = stream.pending_in(group, Some(consumer), ALL_IDS).map(|pending| {
-                let Pending { id, delivered_ms, deliveries, .. } = pending;
-                WholePending { id, delivered_ms, deliveries }
-            });
+            let pending = stream.pending_in(group, Some(consumer), ALL_IDS).map(plain);
             let Consumer { seen_ms, active_ms, .. } = consumer;
             WholeConsumer { name, seen_ms, active_ms, pending: pending.collect() }
         });
         let (last_id, entries_read) = (group.last_id, summary.capped(group.entries_read));
-        WholeGroup { name, last_id, entries_read, consumers: consumers.collect() }
+        let released = stream.released(group).filter_map(|(_, id)| stream.pending(group, id));
+        let (consumers, released) = (consumers.collect(), released.map(plain).collect());
+        WholeGroup { name, last_id, entries_read, consumers, released }
     });
     Whole {
         entries: entries.collect(),
@@ -86,6 +96,7 @@ pub(crate) fn whole(collection: Collection<'_>) -> Whole {
         max_deleted_id: summary.max_deleted_id,
         entries_added: summary.added,
         groups: groups.collect(),
+        producers: producers::whole(stream),
     }
 }
 
@@ -103,8 +114,8 @@ pub(crate) fn entry_sizes(collection: Collection<'_>) -> impl Iterator<Item = (u
 /// Returns the edit that builds this stream from an empty sequence. Only the entries need to be sorted.
 ///
 /// Returns `None` if no commands could have produced the stream: entries are out of order, have no fields, lie beyond
-/// the last ID or outnumber those added; a group's name, or a consumer's name or a pending ID within a group, occurs
-/// twice; or a name is too long.
+/// the last ID or outnumber those added; a name, or a pending ID within a group, occurs twice where it must be unique;
+/// or a name is too long.
 #[must_use]
 pub(crate) fn build(whole: &Whole) -> Option<(CollectionHeader, Edit)> {
     let Whole { last_id, max_deleted_id, .. } = *whole;
@@ -115,6 +126,7 @@ pub(crate) fn build(whole: &Whole) -> Option<(CollectionHeader, Edit)> {
     for (number, group) in (0..).zip(&whole.groups) {
         put_group(number, group, &mut changes)?;
     }
+    producers::build(&whole.producers, &mut changes)?;
     let (mut edit, mut before) = (changes.edit(Stream::default()), Id::MIN);
     let mut shapes: Vec<Writer> = Vec::new();
     for WholeEntry { id, fields } in &whole.entries {
@@ -125,7 +137,14 @@ pub(crate) fn build(whole: &Whole) -> Option<(CollectionHeader, Edit)> {
         shapes.extend(shape);
         before = *id;
     }
-    Some((STREAM, edit))
+    let is_extended = whole.producers != rdb::Producers::default()
+        || whole.groups.iter().any(|group| !group.released.is_empty());
+    // The first look at the producers is due at once, and finds out when the next one is.
+    let deadline = NonZeroU64::new((!whole.producers.all.is_empty()).into());
+    Some((
+        if is_extended { CollectionHeader { deadline, ..EXTENDED_STREAM } } else { STREAM },
+        edit,
+    ))
 }
 
 fn put_group(number: u64, whole: &WholeGroup, changes: &mut Changes) -> Option<()> {
@@ -139,6 +158,9 @@ fn put_group(number: u64, whole: &WholeGroup, changes: &mut Changes) -> Option<(
             let pending = Pending { id, owner, delivered_ms, deliveries };
             require(changes.put_pending(group, None, pending))?;
         }
+    }
+    for (turn, WholePending { id, deliveries, .. }) in (0..).zip(whole.released.iter().copied()) {
+        require(changes.put_pending(group, None, Pending::released(id, turn, deliveries)))?;
     }
     Some(())
 }
@@ -167,6 +189,16 @@ mod tests {
             last_id: id(n),
             entries_read: n.checked_sub(1),
             consumers: (0..if n == 255 { 300 } else { 2 }).map(consumer).collect(),
+            released: [900, 800]
+                .map(|ms| WholePending { id: id(ms), delivered_ms: 0, deliveries: n })
+                .into(),
+        };
+        let ids = |count| (0..count).map(|n| (vec![b'i'; 20 - n], (n as u64, 0))).collect();
+        let producers = rdb::Producers {
+            all: vec![rdb::Producer { name: b"shop".into(), ids: ids(20) }],
+            added: 7,
+            duplicates: 3,
+            ..rdb::Producers::default()
         };
         Whole {
             entries: entries.collect(),
@@ -174,6 +206,7 @@ mod tests {
             max_deleted_id: id(450),
             entries_added: 420,
             groups: (0..300).map(group).collect(),
+            producers,
         }
     }
 
@@ -212,7 +245,10 @@ mod tests {
 
     #[test]
     fn a_stream_that_contradicts_itself_is_not_built() {
-        let flaws: [fn(&mut Whole); 8] = [
+        let flaws: [fn(&mut Whole); 11] = [
+            |stream| stream.groups[0].released[0].id = Id::MIN,
+            |stream| stream.producers.all.push(stream.producers.all[0].clone()),
+            |stream| stream.producers.all[0].ids[0].0 = vec![b'i'],
             |stream| stream.entries.swap(3, 4),
             |stream| stream.entries[0].id = Id::MIN,
             |stream| stream.entries[0].fields.clear(),

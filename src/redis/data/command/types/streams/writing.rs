@@ -3,8 +3,10 @@
 use super::{
     changes::Changes,
     id::Id,
+    idempotence::{self, IdmpOption},
     layout::{Group, Metadata, STREAM},
     nodes::{NODE_LEN_MAX, in_whole_nodes},
+    producers::Place,
     references::{Policy, References},
     stream::Stream,
     words::NO_KEY,
@@ -19,7 +21,10 @@ use crate::{
     store::{Key, sequence::Edit},
     tx::Tx,
 };
-use base::proto::Args;
+use base::{
+    probe::{Mutant, planted},
+    proto::Args,
+};
 
 const DEFAULT_LIMIT: usize = 100 * NODE_LEN_MAX;
 /// Finding the end of a node for trimming with `~` takes time, so in a long stream XADD looks for it only once in this
@@ -35,7 +40,8 @@ const LIMIT_ALONE: &str =
     "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy";
 const LIMIT_EXACT: &str = "ERR syntax error, LIMIT cannot be used without the special ~ option";
 const NO_RULE: &str = "ERR syntax error, XTRIM must be called with a trimming strategy";
-const NO_IDMP: &str = "ERR quorate does not support the options IDMP and IDMPAUTO of XADD";
+const IDMP_WITH_ID: &str =
+    "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs";
 const EXHAUSTED: &str =
     "ERR The stream has exhausted the last possible ID, unable to add more items";
 const NOT_ABOVE: &str =
@@ -56,6 +62,7 @@ struct Options {
     limit: Option<usize>,
     policy: Option<Policy>,
     must_exist: bool,
+    idmp: Option<IdmpOption>,
     id: NewId,
     /// The index of the first argument after the options, where the fields of XADD start.
     end: usize,
@@ -76,7 +83,7 @@ enum NewId {
 }
 
 pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let options = Options::parse(args, true)?;
+    let options = Options::parse(args, true, tx)?;
     let fields = args.from(options.end);
     if fields.is_empty() || fields.len() % 2 == 1 {
         return Err(wrong_count(args));
@@ -91,6 +98,16 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
         return Err(Fixed("ERR Elements are too large to be stored"));
     }
     let (key, wall_ms, edit) = (key(tx, args, 1)?, tx.options.wall_ms, &mut Edit::new());
+    if let Some(idmp) = options.idmp {
+        let buffer = &mut Default::default();
+        return add_once(
+            tx,
+            (key, idmp.names((args, fields), buffer)),
+            (&options, fields),
+            edit,
+            reply,
+        );
+    }
     let stream = Stream::to_change(tx, key)?;
     if !stream.exists() {
         if options.must_exist {
@@ -102,13 +119,80 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let metadata = stream.metadata();
     let id = options.id.behind(metadata.last_id, wall_ms)?;
     let has_new_shape = stream.shapes().push(id, fields.pairs(), edit).is_some();
-    let (first, mut removed) = options.trimmed(stream, Some(id)).unwrap_or_default();
+    let (first, removed) = options.trimmed(stream, Some(id)).unwrap_or_default();
     if removed > 0 {
         // The metadata of a new stream and a new shape each shift the entries by one rank.
         let first = first.max(1) + usize::from(has_new_shape);
         trim((first, removed), Metadata { last_id: id, ..metadata }, edit);
     }
     tx.edit(key, STREAM, edit);
+    finish_adding(tx, (key, &options), removed);
+    id.write(reply);
+    Ok(())
+}
+
+/// Runs XADD with IDMP or IDMPAUTO. `names` are the producer ID and the idempotent ID.
+#[inline(never)]
+fn add_once<'a>(
+    tx: &mut Tx<'_>,
+    (key, names): (Key<'_>, (&[u8], &[u8])),
+    (options, fields): (&Options, Args<'_>),
+    edit: &mut Edit,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let wall_ms = tx.options.wall_ms;
+    let mut stream = Stream::to_change(tx, key)?;
+    if options.must_exist && !stream.exists() {
+        reply.null();
+        return Ok(());
+    }
+
+    // Answer a duplicate with the ID of its entry. Only a source gives an ID, and it has added that entry.
+    let place = Place::find(stream, names.0, names.1);
+    let known = place.as_ref().and_then(|place| place.entry(wall_ms));
+    if let (Some(id), NewId::Any) = (known, options.id)
+        && !planted(Mutant::AddsDuplicate)
+    {
+        idempotence::count_duplicate(tx, key);
+        id.write(reply);
+        return Ok(());
+    }
+
+    // Choose the ID before anything changes, because that may fail.
+    let metadata = stream.metadata();
+    let id = options.id.behind(metadata.last_id, wall_ms)?;
+    let place = if let Some(place) = place {
+        place
+    } else {
+        let place = idempotence::add_producer(tx, key, names)?;
+        stream = Stream::again(tx, key);
+        place
+    };
+
+    // Record the idempotent ID, add the entry and trim, all in one edit. But a replica can record the ID only while it
+    // has the entry, so a second edit trims if that takes the new entry too.
+    let due = place.record(id, edit);
+    let has_new_shape = stream.shapes().push(id, fields.pairs(), edit).is_some();
+    let (first, removed) = options.trimmed(stream, Some(id)).unwrap_or_default();
+    if removed > 0 {
+        if first + removed > stream.all.len() {
+            tx.edit(key, STREAM, edit);
+        }
+        let first = first + place.growth() + usize::from(has_new_shape);
+        trim((first, removed), Metadata { last_id: id, ..metadata }, edit);
+    }
+    tx.edit(key, STREAM, edit);
+    if let Some(producer) = due {
+        idempotence::prune(tx, key, producer);
+    }
+    finish_adding(tx, (key, options), removed);
+    id.write(reply);
+    Ok(())
+}
+
+/// Publishes the events of an XADD that has trimmed `removed` entries, and trims if that concerns the groups.
+#[inline(always)]
+fn finish_adding(tx: &mut Tx<'_>, (key, options): (Key<'_>, &Options), mut removed: usize) {
     tx.notify((Events::STREAM, "xadd"), key);
     if options.minds_groups() {
         removed = options.trim_with_groups(tx, key);
@@ -116,12 +200,11 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     if removed > 0 {
         tx.notify((Events::STREAM, "xtrim"), key);
     }
-    id.write(reply);
-    Ok(())
 }
 
 pub(super) fn xtrim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (options, key, edit) = (Options::parse(args, false)?, key(tx, args, 1)?, &mut Edit::new());
+    let (options, key, edit) =
+        (Options::parse(args, false, tx)?, key(tx, args, 1)?, &mut Edit::new());
     let stream = Stream::to_change(tx, key)?;
     if options.minds_groups() {
         return count(options.trim_with_groups(tx, key), reply);
@@ -196,7 +279,7 @@ impl Options {
     /// Parses the options of XADD if `adds` is set, and otherwise of XTRIM. The options of XADD end with the new
     /// entry's ID.
     #[inline]
-    fn parse<'a>(args: Args<'_>, adds: bool) -> Checked<'a, Self> {
+    fn parse<'a>(args: Args<'a>, adds: bool, tx: &Tx<'_>) -> Checked<'a, Self> {
         let (mut options, mut at) = (Self::default(), 2);
         while let Some(option) = args.get(at) {
             at += 1;
@@ -224,10 +307,13 @@ impl Options {
                 return Err(CommandError::Syntax);
             } else if is(option, "nomkstream") {
                 options.must_exist = true;
+            } else if let Some(idmp) = IdmpOption::parse(tx, option, (args, at), options.idmp)? {
+                (options.idmp, at) = (Some(idmp), at + idmp.values());
             } else {
-                let is_idmp = || is(option, "idmp") || is(option, "idmpauto");
-                options.id = NewId::parse(option)
-                    .map_err(|error| if is_idmp() { Fixed(NO_IDMP) } else { error })?;
+                options.id = NewId::parse(option)?;
+                if options.idmp.is_some() && !tx.is_from_source() {
+                    return Err(Fixed(IDMP_WITH_ID));
+                }
                 break;
             }
         }

@@ -17,7 +17,7 @@ const NUMBERS: &str = "0|12|127|128|-1|4095|-4096|4096|32767|-32769|8388607|-838
 const SIZES: &str = "0|1|63|64|125|126|4095|4096|16377|16378|16379|20000";
 const SCORES: &str = "0|1|-7|1.5|1e300|-1e-300|inf|-inf|0.1|4503599627370497";
 /// Prefixes of the XINFO fields that describe how a stream is stored.
-const INTERNALS: [&str; 4] = ["radix-tree-", "idmp-", "pids-", "iids-"];
+const INTERNALS: [&str; 1] = ["radix-tree-"];
 
 fn ours(host: &mut Host, command: &Words) -> Reply {
     host.wall_ms = wall_ms();

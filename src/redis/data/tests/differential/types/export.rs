@@ -27,7 +27,7 @@ const EXCESS_MAX: usize = 12_000;
 const LIBRARY: &str = "#!lua name=shop\nredis.register_function('one', function() return 1 end)";
 
 /// Large and small values of all types. The stream has nodes that end by their size and by their count, and lists of
-/// pending entries of one step and of several.
+/// pending entries of one step and of several. Two copies of it have producers and released entries.
 const FILL: &str = "
     redis.call('XGROUP', 'CREATE', 'stream', 'group', '0', 'MKSTREAM')
     redis.call('XGROUP', 'CREATE', 'empty', 'group', '0', 'MKSTREAM')
@@ -45,6 +45,13 @@ const FILL: &str = "
     redis.call('XADD', 'stream', '700-1', 'f', ('w'):rep(50000))
     redis.call('XREADGROUP', 'GROUP', 'group', 'one', 'COUNT', 128, 'STREAMS', 'stream', '>')
     redis.call('XREADGROUP', 'GROUP', 'group', 'other', 'COUNT', 300, 'STREAMS', 'stream', '>')
+    redis.call('COPY', 'stream', 'extended')
+    for n = 1, 300 do
+        redis.call('XADD', 'extended', 'IDMP', 'p' .. n % 2, n, '*', 'f', n)
+        redis.call('XNACK', 'extended', 'group', 'FAIL', 'IDS', 1, (400 - n) .. '-1')
+    end
+    redis.call('COPY', 'extended', 'nameless')
+    redis.call('XCLAIM', 'nameless', 'group', '', 0, '7-1')
     redis.call('PEXPIRE', 'zset', 100000)
     redis.call('PEXPIRE', 'key1', 1)
     redis.call('COPY', 'list', 'list', 'DB', 5)
@@ -209,6 +216,7 @@ fn a_file_has_the_oldest_version_that_holds_its_contents() {
         (&["XADD", "stream", "*", "f", "v"], "9 10 11 11"),
         (&["FUNCTION", "LOAD", LIBRARY], "10! 10 11 11"),
         (&["HEXPIRE", "hash", "9", "FIELDS", "1", "f"], "12!! 12! 12 80!"),
+        (&["XADD", "stream", "IDMP", "p", "1", "*", "f", "v"], "12!! 12! 14 80!"),
         (&["DEL", "hash", "stream"], "10! 10 10 10"),
     ] {
         run(&mut host, command);
@@ -227,7 +235,7 @@ fn a_file_has_the_oldest_version_that_holds_its_contents() {
 
 #[test]
 fn a_file_for_an_old_release_has_the_streams_of_its_payloads() {
-    for name in ["Redis 6.2", "Redis 7.0", "Redis 7.2"] {
+    for name in ["Redis 6.2", "Redis 7.0", "Redis 7.2", "Redis 8.6"] {
         let mut host = filled(4, 1);
         run(&mut host, &["DEL", "expiring"]);
         let options = FileOptions { receiver: named(name), ..lossless(true) };

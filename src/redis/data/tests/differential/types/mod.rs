@@ -15,6 +15,7 @@ mod hyperloglog;
 mod later_fixes;
 mod limits;
 mod lists;
+mod producers;
 mod sets;
 mod sort;
 mod sorted_sets;

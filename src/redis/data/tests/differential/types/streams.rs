@@ -122,10 +122,9 @@ fn word(name: &str, rng: &mut Rng) -> String {
     }
 }
 
-/// Drops the fields that only Redis has, and makes all times equal.
-fn level_fields(reply: &mut Reply) {
-    const OTHER: &str = "radix-tree-keys radix-tree-nodes idmp-duration idmp-maxsize pids-tracked iids-tracked \
-        iids-added iids-duplicates nacked-count";
+/// Drops the fields about how Redis stores a stream, and makes all times equal.
+pub(super) fn level_fields(reply: &mut Reply) {
+    const OTHER: &str = "radix-tree-keys radix-tree-nodes";
     let mut kept = Vec::new();
     let mut items = std::mem::take(&mut reply.items).into_iter();
     while let Some(mut item) = items.next() {
@@ -150,7 +149,7 @@ fn level_fields(reply: &mut Reply) {
 }
 
 /// Drops the idle time of each entry in a reply of XREADGROUP CLAIM.
-fn level_idle_times(reply: &mut Reply) {
+pub(super) fn level_idle_times(reply: &mut Reply) {
     if reply.items.len() == 4 && reply.items[2].starts_with(":") {
         reply.items.remove(2);
     }
