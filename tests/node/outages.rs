@@ -169,7 +169,7 @@ fn the_bookkeeping_of_a_worker_ends_with_a_close_and_other_writes_stay_in_doubt(
         ("MULTI\nHDEL unacked tag\nRPUSH celery task\nEXEC", Some("+QUEUED -INDOUBT")),
         ("HDEL unacked tag\nINCR a", Some("-INDOUBT -INDOUBT")),
         ("SET a 1", Some("-INDOUBT")),
-        ("EVAL redis.call('hdel',KEYS[1],'tag') 1 unacked", Some("-INDOUBT")),
+        ("EVAL redis.call('hset',KEYS[1],'other',1) 1 unacked", Some("-INDOUBT")),
     ];
     for node in [0, 1] {
         let mut three = Three::new();
