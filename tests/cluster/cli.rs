@@ -315,7 +315,7 @@ mod slow {
             (&["restore", "file", "--to", "localhost:1", "--db", "3"], "invalid value '3'"),
             (&["restore", "file", "--to", "localhost:1", "--db", "2"], "eventual for 2"),
             (&["backup", "file", "--from", "localhost:1", "--db", "0,1"], "strong for 0"),
-            (&["demo", "--port", "65534"], "65534 is not in 1..=65533"),
+            (&["demo", "--port", "65534"], "65534 is not in 0..=65533"),
             (&["cli", "-p", "0"], "0 is not in 1.."),
             (&["cli", "--level", "weak"], "invalid value 'weak'"),
             (&["cli", "--level", "strong", "-n", "1"], "cannot be used with"),

@@ -201,6 +201,8 @@ impl Reactor {
         while !self.has_ended() {
             self.sleep_and_turn(self.sleep_time(), &mut events)?;
             self.maybe_close_listeners();
+            // The demo freezes a node here, between two turns, where the keepalive thread sends no busy frames.
+            self.stopper.wait_while_frozen();
         }
         self.close()
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use rustix::{
-    event::{PollFd, PollFlags, poll},
+    event::{PollFd, PollFlags, Timespec, poll},
     process::getpgrp,
     termios::tcgetpgrp,
 };
@@ -23,6 +23,8 @@ pub(super) enum Command {
     Stop(u16),
     Kill(u16),
     Start(u16),
+    Freeze(u16),
+    Resume(u16),
     Status,
     Help,
     Quit,
@@ -43,11 +45,13 @@ impl Command {
             ("stop", _) => port().map(Self::Stop),
             ("kill", _) => port().map(Self::Kill),
             ("start", _) => port().map(Self::Start),
+            ("freeze", _) => port().map(Self::Freeze),
+            ("resume", _) => port().map(Self::Resume),
             ("status", []) => Ok(Self::Status),
             ("help", []) => Ok(Self::Help),
             ("quit" | "exit", []) => Ok(Self::Quit),
             _ => Err(format!(
-                "Unknown command \"{}\". Type stop PORT, kill PORT, start PORT, status or quit. \
+                "Unknown command \"{}\". Type stop, kill, start, freeze or resume with a port, or status or quit. \
                  Send Redis commands from another terminal.",
                 display_key(line.trim().as_bytes())
             )),
@@ -66,6 +70,15 @@ pub(super) fn lines() -> impl Iterator<Item = String> {
         }
         (size > 0).then(|| String::from_utf8_lossy(&line).into_owned())
     })
+}
+
+/// Whether the other ends of both the standard input and the standard output are closed. That is so when the program
+/// that has controlled the demo through pipes has ended. A file or `/dev/null` never counts as closed.
+pub(super) fn is_abandoned() -> bool {
+    let (input, output) = (io::stdin(), io::stdout());
+    let mut ends = [PollFd::new(&input, PollFlags::IN), PollFd::new(&output, PollFlags::OUT)];
+    let is_closed = |end: &PollFd<'_>| end.revents().intersects(PollFlags::HUP | PollFlags::ERR);
+    poll(&mut ends, Some(&Timespec::default())).is_ok() && ends.iter().all(is_closed)
 }
 
 /// The standard input, read only in the foreground: the system suspends a background job that reads its terminal.

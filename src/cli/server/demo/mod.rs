@@ -2,7 +2,8 @@
 //!
 //! Each node has its own thread, reactor and data directory, and reaches the others through sockets, as if they were
 //! separate processes. All ports are bound before any node starts. A signal stops all nodes, and so does the failure of
-//! one. SHUTDOWN and the commands on the standard input stop and start single nodes, so that a failover can be tried.
+//! one. SHUTDOWN and the commands on the standard input stop, start and freeze single nodes, so that a failover can be
+//! tried. No node can outlive the demo, because all are threads of its process.
 
 mod input;
 mod nodes;
@@ -12,15 +13,18 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     thread,
+    time::Duration,
 };
 
 use clap::Args;
-use client::{ConnectOptions, Target};
+use client::{ConnectOptions, Retry, Target, replies::Status};
 use os::{Listeners, PRIVATE_DIR_MODE, links_max};
+use serde::Serialize;
+use serde_json::json;
 use tool::{Failure, output::print};
 
 use crate::cli::{admin::shards::ShardsClient, settings::flags::sentinel::DEFAULT_NAME};
-use nodes::{Event, NodeSettings, Nodes};
+use nodes::{Event, NodeSettings, Nodes, listed, status_of};
 
 /// The smallest cluster that survives the loss of a node.
 const NODES: u16 = 3;
@@ -29,12 +33,16 @@ const SHARDS_MAX: i64 = 8;
 /// Number of attempts to add the shards. A request waits for the first election, but on a busy machine it may time out
 /// first.
 const ATTEMPTS: usize = 10;
+/// How long new nodes may take to elect their leaders, and how often the demo asks them meanwhile.
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(60);
+const FORMATION_CHECK: Duration = Duration::from_millis(20);
 
 const EXAMPLES: &str = "\
 Examples:
   quorate demo                                  use ports 9000-9002; Ctrl-C stops all three nodes
   quorate demo --port 7000 --data ./demo-data   use ports 7000-7002 and keep the data
   quorate demo --shards 2                       spread the keys over two shards, on ports 9000-9005
+  quorate demo --port 0                         use free ports, as for tests
 
 In another terminal: nc localhost 9000, quorate cli -p 9000, or quorate top.";
 
@@ -43,22 +51,23 @@ In another terminal: nc localhost 9000, quorate cli -p 9000, or quorate top.";
 pub(crate) struct Demo {
     /// Port of the first node
     ///
-    /// The other nodes take the next ports.
-    #[arg(long, default_value_t = 9000, value_parser = clap::value_parser!(u16).range(1..=65533))]
+    /// The other nodes take the next ports. With 0 the system picks all ports, also those for Sentinel and cluster
+    /// clients, and the demo prints them as a line of JSON once the nodes serve.
+    #[arg(long, default_value_t = 9000, value_parser = clap::value_parser!(u16).range(0..=65533))]
     port: u16,
 
     /// First port for Redis Sentinel clients
     ///
     /// The nodes act as Redis Sentinels on this port and the next ones. If one is taken, the system picks another.
-    #[arg(long, value_name = "PORT", default_value_t = 26379)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
+    #[arg(long, value_name = "PORT", default_value_t = 26379, default_value_if("port", "0", "0"))]
+    #[arg(value_parser = clap::value_parser!(u16).range(0..=65533))]
     sentinel_port: u16,
 
     /// First port for Redis Cluster clients
     ///
     /// The nodes serve cluster clients on this port and the next ones. If one is taken, the system picks another.
-    #[arg(long, value_name = "PORT", default_value_t = 19000)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
+    #[arg(long, value_name = "PORT", default_value_t = 19000, default_value_if("port", "0", "0"))]
+    #[arg(value_parser = clap::value_parser!(u16).range(0..=65533))]
     cluster_port: u16,
 
     /// Spread the keys over this many shards
@@ -77,6 +86,12 @@ pub(crate) struct Demo {
 
 impl Demo {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        if self.port == 0 && self.data.is_some() {
+            return Err(Failure::refused(
+                "with --port 0 the next start would have other ports, and could not use the data; \
+                 choose a port, or leave out --data",
+            ));
+        }
         let is_signalled = os::catch_stop_signals()?;
         let mut temporary = None;
         let data = match &self.data {
@@ -92,89 +107,82 @@ impl Demo {
         let mut nodes = Nodes::new();
         let outcome = self
             .start(&data, &mut nodes)
-            .and_then(|()| nodes.serve(&is_signalled, &self.commands_text()));
+            .and_then(|ports| nodes.serve(&is_signalled, &commands_text(ports.main[0])));
         let stopped = nodes.stop_all();
         outcome.and(stopped)
     }
 
-    /// Starts all nodes, and a thread that adds the shards and then prints the welcome text.
-    fn start(&self, data: &Path, nodes: &mut Nodes) -> Result<(), Failure> {
-        let (mut bound, mut sentinels, mut clusters) = (Vec::new(), Vec::new(), Vec::new());
-        for (mut settings, mut listeners) in self.bind(data)? {
-            for port in [&mut settings.sentinel_port, &mut settings.cluster_port] {
-                *port = listeners.add_port(*port).or_else(|_| listeners.add_port(0))?;
-            }
-            sentinels.push(settings.sentinel_port);
-            clusters.push(settings.cluster_port);
-            bound.push((settings, listeners));
+    /// Starts all nodes, and a thread that sets the cluster up and then prints the welcome text.
+    fn start(&self, data: &Path, nodes: &mut Nodes) -> Result<Ports, Failure> {
+        let (ports, listeners) = self.bind()?;
+        let (mut is_new, links_max) = (true, links_max((NODES * self.shards).into()));
+        for (index, listeners) in listeners.into_iter().enumerate() {
+            let port = ports.main[index];
+            let shard = ports.shards().filter(|shard| shard.contains(&port)).flatten();
+            let settings = NodeSettings {
+                port,
+                sentinel_port: ports.sentinel[index],
+                cluster_port: ports.cluster[index],
+                peers: shard.map(|port| format!("localhost:{port}")).collect(),
+                path: data.join(format!("quorate-{port}")),
+                links_max,
+            };
+            is_new &= !settings.path.exists();
+            nodes.add(settings, listeners)?;
         }
-        bound.into_iter().try_for_each(|(settings, listeners)| nodes.add(settings, listeners))?;
-        let text = self.welcome_text(&sentinels, &clusters);
-        let (first, shards, events) = (self.port, self.shards, nodes.sender());
+
         // This thread is not joined, because a signal may stop the nodes before it is done.
+        let (text, all, events) = (self.welcome_text(&ports), ports.clone(), nodes.sender());
         thread::Builder::new().spawn(move || {
-            let outcome = add_shards(first, shards).inspect(|()| print(format_args!("{text}")));
-            _ = events.send(Event::Ready(outcome));
+            let formed = if is_new { await_formation(&all) } else { Ok(()) };
+            let outcome = formed.and_then(|()| add_shards(&all));
+            _ = events.send(Event::Ready(outcome.inspect(|()| print(format_args!("{text}")))));
         })?;
-        Ok(())
+        Ok(ports)
     }
 
-    /// Binds the main port of each node.
-    fn bind(&self, data: &Path) -> Result<Vec<(NodeSettings, Listeners)>, Failure> {
+    /// Binds the three ports of each node.
+    fn bind(&self) -> Result<(Ports, Vec<Listeners>), Failure> {
         let count = NODES * self.shards;
-        let too_high = || Failure::Refused(format!("{count} nodes need a lower --port"));
-        let ports =
-            Vec::from_iter(self.port..=self.port.checked_add(count - 1).ok_or_else(too_high)?);
-        let (mut bound, links_max) = (Vec::new(), links_max(count.into()));
-        for shard in ports.chunks(NODES.into()) {
-            for &port in shard {
-                let settings = NodeSettings {
-                    port,
-                    sentinel_port: self.sentinel_port.saturating_add(port - self.port),
-                    cluster_port: self.cluster_port.saturating_add(port - self.port),
-                    peers: shard.iter().map(|port| format!("localhost:{port}")).collect(),
-                    path: data.join(format!("quorate-{port}")),
-                    links_max,
-                };
-                let listeners = settings.bind()?;
-                bound.push((settings, listeners));
-            }
+        if self.port.checked_add(count - 1).is_none() {
+            return Err(Failure::Refused(format!("{count} nodes need a lower --port")));
         }
-        Ok(bound)
+        let nth = |first: u16, index| if first == 0 { 0 } else { first.saturating_add(index) };
+
+        // The main ports come first, because the other kinds give way if their ports are taken.
+        let bound = (0..count).map(|index| Listeners::bind(nth(self.port, index), &[]));
+        let mut all = bound.collect::<Result<Vec<_>, _>>()?;
+        let mut ports = Ports::default();
+        for (index, listeners) in (0..).zip(&mut all) {
+            ports.main.push(listeners.port());
+            let mut add =
+                |first| listeners.add_port(nth(first, index)).or_else(|_| listeners.add_port(0));
+            ports.sentinel.push(add(self.sentinel_port)?);
+            ports.cluster.push(add(self.cluster_port)?);
+        }
+        Ok((ports, all))
     }
 
-    /// Returns the list of the commands that the demo reads.
-    fn commands_text(&self) -> String {
-        let port = self.port;
-        format!(
-            "To try a failover, type here:\n\
-             \n\
-             \x20   stop {port:<5}    stops that node in order\n\
-             \x20   kill {port:<5}    stops it without warning, like a crash\n\
-             \x20   start {port:<5}   starts it again, with its data\n\
-             \x20   status        shows which nodes run, and which one leads\n\
-             \x20   quit          ends the demo\n"
-        )
-    }
-
-    /// Returns the welcome text with commands to try.
-    fn welcome_text(&self, sentinels: &[u16], clusters: &[u16]) -> String {
-        let [sentinels, clusters] = [sentinels, clusters]
-            .map(|ports| format!("{}, {} and {}", ports[0], ports[1], ports[2]));
-        let (shards, first, last) = (self.shards, self.port, self.port + (NODES * self.shards - 1));
-        let (second, commands) = (first + 1, self.commands_text());
+    /// Returns the welcome text with commands to try. If the system has picked the ports, its last line lists them as
+    /// JSON.
+    fn welcome_text(&self, ports: &Ports) -> String {
+        let [sentinels, clusters] =
+            [&ports.sentinel, &ports.cluster].map(|ports| listed(&ports[..NODES.into()]));
+        let (shards, main) = (self.shards, listed(&ports.main));
+        let (first, second, last) =
+            (ports.main[0], ports.main[1], ports.main[ports.main.len() - 1]);
         let data = match &self.data {
             Some(path) => format!("in {}", path.display()),
             None => "in a temporary directory, which is removed at the end".to_owned(),
         };
         let (nodes, more, all) = if shards == 1 {
-            let nodes = format!(
-                "Three nodes run on ports {first}, {second} and {last}. Each keeps a copy of all keys,\n"
-            );
+            let nodes =
+                format!("Three nodes run on ports {main}. Each keeps a copy of all keys,\n");
             (nodes, String::new(), "three ")
         } else {
+            let main = if self.port == 0 { main } else { format!("{first} to {last}") };
             let nodes = format!(
-                "{shards} shards of three nodes run on ports {first} to {last}. Each node serves all keys,\n\
+                "{shards} shards of three nodes run on ports {main}. Each node serves all keys,\n\
                  and keeps those of its shard "
             );
             (
@@ -183,6 +191,8 @@ impl Demo {
                 "",
             )
         };
+        let commands = commands_text(first);
+        let json = if self.port == 0 { format!("{}\n", json!(ports)) } else { String::new() };
         format!(
             "{nodes}{data}.\n\
              \n\
@@ -195,21 +205,70 @@ impl Demo {
              {commands}\n\
              Clients in Sentinel mode ask for {DEFAULT_NAME} on ports {sentinels}.\n\
              Clients in cluster mode use ports {clusters}.\n\
-             A write is acknowledged once a majority has it. Ctrl-C stops all {all}nodes.\n"
+             A write is acknowledged once a majority has it. Ctrl-C stops all {all}nodes.\n\
+             {json}"
         )
     }
 }
 
+/// The ports of all nodes, shard by shard. A node has the same index in each list.
+#[derive(Clone, Debug, Default, Serialize)]
+struct Ports {
+    #[serde(rename = "ports")]
+    main: Vec<u16>,
+    #[serde(rename = "sentinel_ports")]
+    sentinel: Vec<u16>,
+    #[serde(rename = "cluster_ports")]
+    cluster: Vec<u16>,
+}
+
+impl Ports {
+    /// Returns the main ports of each shard.
+    fn shards(&self) -> impl Iterator<Item = &[u16]> {
+        self.main.chunks(NODES.into())
+    }
+}
+
+/// Returns the list of the commands that the demo reads, with `port` as the example.
+fn commands_text(port: u16) -> String {
+    format!(
+        "To try a failover, type here:\n\
+         \n\
+         \x20   stop {port:<5}     stops that node in order\n\
+         \x20   kill {port:<5}     stops it without warning, like a crash\n\
+         \x20   start {port:<5}    starts it again, with its data\n\
+         \x20   freeze {port:<5}   makes it hang, with its connections open\n\
+         \x20   resume {port:<5}   lets it go on\n\
+         \x20   status         shows which nodes run, and which one leads\n\
+         \x20   quit           ends the demo\n"
+    )
+}
+
+/// Waits until every node knows its leader. A new cluster forms only while all its nodes run, so a command that stopped
+/// one of them earlier would leave the other two without a majority.
+fn await_formation(ports: &Ports) -> Result<(), Failure> {
+    let mut retry = Retry::within(FORMATION_TIMEOUT, FORMATION_CHECK);
+    let is_formed = |status: Status| status.majority.reached && status.leader.is_some();
+    for &port in &ports.main {
+        while !status_of(port).is_some_and(is_formed) {
+            if !retry.pause() {
+                return Err(Failure::Remote(format!("node {port} has found no leader")));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Adds the other clusters as shards to the first one, unless they are shards already, and waits until the slots have
-/// moved. `first` is the port of the first node.
-fn add_shards(first: u16, shards: u16) -> Result<(), Failure> {
-    let name = |shard: u16| format!("localhost:{}", first + shard * NODES);
+/// moved.
+fn add_shards(ports: &Ports) -> Result<(), Failure> {
+    let names = Vec::from_iter(ports.shards().map(|shard| format!("localhost:{}", shard[0])));
     let attempt = || {
-        let mut client = ShardsClient::new(Target::parse(&name(0))?, ConnectOptions::default())?;
-        (1..shards).try_for_each(|shard| client.add(&name(shard), true))?;
+        let mut client = ShardsClient::new(Target::parse(&names[0])?, ConnectOptions::default())?;
+        names[1..].iter().try_for_each(|name| client.add(name, true))?;
         client.finish(true)
     };
-    let mut outcome = if shards > 1 { attempt() } else { Ok(()) };
+    let mut outcome = if names.len() > 1 { attempt() } else { Ok(()) };
     for _ in 1..ATTEMPTS {
         if matches!(outcome, Err(Failure::Remote(_))) {
             outcome = attempt();

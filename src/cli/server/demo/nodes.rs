@@ -1,4 +1,7 @@
-//! The nodes of the demo, and the loop that stops and starts them.
+//! The nodes of the demo, and the loop that stops, starts and freezes them.
+//!
+//! A program can drive the demo through pipes. A command for a node is answered with one line, once it has taken effect.
+//! The line begins with `Error:` if the command has changed nothing.
 
 use std::{
     io::{self, IsTerminal as _},
@@ -29,6 +32,11 @@ use crate::cli::{admin::request::fetch_status, settings::flags::sentinel::DEFAUL
 const SIGNAL_CHECK: Duration = Duration::from_millis(50);
 /// How long `status` waits for each node.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often `freeze` checks whether the node's turn has ended.
+const FREEZE_CHECK: Duration = Duration::from_millis(1);
+
+/// The answer to a command: what it has done, or why it has done nothing.
+type Answer = Result<String, String>;
 
 /// What a node needs for each of its starts.
 #[derive(Clone)]
@@ -42,11 +50,6 @@ pub(super) struct NodeSettings {
 }
 
 impl NodeSettings {
-    /// Binds the node's main port.
-    pub(super) fn bind(&self) -> Result<Listeners, Failure> {
-        Ok(Listeners::bind(self.port, self.config()?.listen())?)
-    }
-
     /// Recovers the node's data. `listeners` must have all three ports.
     fn open(&self, listeners: Listeners) -> Result<Reactor, Failure> {
         let data = DataOptions {
@@ -74,7 +77,7 @@ impl NodeSettings {
     }
 
     fn bind_all(&self) -> Result<Listeners, Failure> {
-        let mut listeners = self.bind()?;
+        let mut listeners = Listeners::bind(self.port, &[])?;
         listeners.add_port(self.sentinel_port)?;
         listeners.add_port(self.cluster_port)?;
         Ok(listeners)
@@ -142,44 +145,83 @@ struct DemoNode {
 }
 
 impl DemoNode {
-    /// Waits until the node's thread has ended, and tells the user.
-    fn await_stop(&mut self) -> Result<(), Failure> {
+    /// Waits until the node's thread has ended. Returns the sentence that tells the user.
+    fn await_stop(&mut self) -> Result<String, Failure> {
         self.running.take().map_or(Ok(()), Running::join)?;
         let port = self.settings.port;
-        print(format_args!("Node {port} has stopped. To start it again, type: start {port}\n"));
-        Ok(())
+        Ok(format!("Node {port} has stopped. To start it again, type: start {port}"))
     }
 
-    fn stop(&mut self, how: fn(&Stopper)) -> Result<(), Failure> {
-        let Some(running) = &self.running else {
-            print(format_args!("Node {} is not running.\n", self.settings.port));
-            return Ok(());
-        };
-        how(&running.stopper);
-        self.await_stop()
+    /// Stops the node in the given way. Fails only if the node itself has failed, which ends the demo.
+    fn stop(&mut self, how: fn(&Stopper)) -> Result<Answer, Failure> {
+        match self.running() {
+            Ok(running) => how(&running.stopper),
+            Err(refusal) => return Ok(Err(refusal)),
+        }
+        self.await_stop().map(Ok)
     }
 
     /// Starts the node again. If that fails, as when another program has taken its port, the demo goes on.
-    fn start(&mut self, events: Sender<Event>) {
+    fn start(&mut self, events: Sender<Event>) -> Answer {
         let port = self.settings.port;
-        if self.running.is_some() {
-            return print(format_args!("Node {port} is already running.\n"));
+        if self.is_frozen() {
+            return Err(format!("Node {port} is frozen. To let it go on, type: resume {port}"));
+        } else if self.running.is_some() {
+            return Err(format!("Node {port} is already running."));
         }
         let settings = self.settings.clone();
-        match settings.bind_all().and_then(|ports| Running::start(settings, ports, events)) {
-            Ok(running) => {
-                self.running = Some(running);
-                print(format_args!("Node {port} is running again.\n"));
-            }
-            Err(failure) => print(format_args!("Node {port} can't start: {failure}\n")),
+        let started = settings.bind_all().and_then(|ports| Running::start(settings, ports, events));
+        self.running = Some(started.map_err(|why| format!("Node {port} can't start: {why}"))?);
+        Ok(format!("Node {port} is running again."))
+    }
+
+    /// Freezes the node, and waits for the end of its turn, so that it serves nothing that is sent after the answer.
+    fn freeze(&self) -> Answer {
+        let (port, Running { stopper, thread }) = (self.settings.port, self.running()?);
+        if stopper.is_frozen() {
+            return Err(format!("Node {port} is already frozen."));
         }
+        stopper.freeze();
+        while !stopper.is_frozen() {
+            if thread.is_finished() {
+                return Err(format!("Node {port} is not running."));
+            }
+            thread::sleep(FREEZE_CHECK);
+        }
+        Ok(format!("Node {port} is frozen. To let it go on, type: resume {port}"))
+    }
+
+    fn resume(&self) -> Answer {
+        let (port, Running { stopper, .. }) = (self.settings.port, self.running()?);
+        if !stopper.is_frozen() {
+            return Err(format!("Node {port} is not frozen."));
+        }
+        stopper.resume();
+        Ok(format!("Node {port} is running again."))
+    }
+
+    fn running(&self) -> Result<&Running, String> {
+        self.running.as_ref().ok_or_else(|| format!("Node {} is not running.", self.settings.port))
+    }
+
+    fn is_frozen(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.stopper.is_frozen())
+    }
+
+    /// Returns the node's line in the answer to `status`.
+    fn status_line(&self) -> String {
+        format!("{}  {}", self.settings.port, self.state())
     }
 
     fn state(&self) -> &'static str {
         if self.running.is_none() {
             return "stopped";
+        } else if self.is_frozen() {
+            return "frozen";
         }
-        let Some(status) = self.fetch_status() else { return "running, but does not answer" };
+        let Some(status) = status_of(self.settings.port) else {
+            return "running, but does not answer";
+        };
         match status.leader {
             _ if !status.majority.reached => "running, without a majority",
             None => "running, without a leader",
@@ -187,15 +229,16 @@ impl DemoNode {
             _ => "follower",
         }
     }
-
-    fn fetch_status(&self) -> Option<Status> {
-        let node = Target::parse(&format!("localhost:{}", self.settings.port)).ok()?;
-        let mut remote = Remote::connect(&node, &ConnectOptions::default(), STATUS_TIMEOUT).ok()?;
-        serde_json::from_str(&fetch_status(&mut remote, "STATUSJSON").ok()?).ok()
-    }
 }
 
-/// All nodes of the demo, in the order of their ports.
+/// Asks the node on `port` for its status.
+pub(super) fn status_of(port: u16) -> Option<Status> {
+    let node = Target::parse(&format!("localhost:{port}")).ok()?;
+    let mut remote = Remote::connect(&node, &ConnectOptions::default(), STATUS_TIMEOUT).ok()?;
+    serde_json::from_str(&fetch_status(&mut remote, "STATUSJSON").ok()?).ok()
+}
+
+/// All nodes of the demo, shard by shard.
 pub(super) struct Nodes {
     nodes: Vec<DemoNode>,
     sender: Sender<Event>,
@@ -223,14 +266,15 @@ impl Nodes {
         Ok(())
     }
 
-    /// Handles events until a signal, `quit` or a failure. Also returns if no node runs and none can be started any
-    /// more.
+    /// Handles events until a signal, `quit` or a failure. Also returns if no node runs and none can be started or
+    /// resumed any more, or if the program that has controlled the demo is gone.
     pub(super) fn serve(&mut self, is_signalled: &AtomicBool, help: &str) -> Result<(), Failure> {
         // A pipe that has sent no command belongs to a script, which expects SHUTDOWN of all nodes to end the demo.
         let mut has_input = io::stdin().is_terminal();
-        while has_input || self.nodes.iter().any(|node| node.running.is_some()) {
+        let runs = |node: &DemoNode| node.running.is_some() && !node.is_frozen();
+        while has_input || self.nodes.iter().any(runs) {
             let event = self.events.recv_timeout(SIGNAL_CHECK);
-            if is_signalled.load(Ordering::SeqCst) {
+            if is_signalled.load(Ordering::SeqCst) || input::is_abandoned() {
                 break;
             }
             has_input |= matches!(event, Ok(Event::Line(_)));
@@ -238,7 +282,7 @@ impl Nodes {
                 Ok(Event::Ready(outcome)) => outcome.and_then(|()| self.read_input())?,
                 Ok(Event::Line(line)) => match Command::parse(&line) {
                     Some(Ok(command)) if !self.execute(command, help)? => break,
-                    Some(Err(mistake)) => print(format_args!("{mistake}\n")),
+                    Some(Err(mistake)) => print_answer(Err(mistake)),
                     Some(Ok(_)) | None => {}
                 },
                 Ok(Event::EndOfInput) => has_input = false,
@@ -247,7 +291,9 @@ impl Nodes {
                     let has_ended = |running: &Running| running.thread.thread().id() == id;
                     let mut nodes = self.nodes.iter_mut();
                     let node = nodes.find(|node| node.running.as_ref().is_some_and(has_ended));
-                    node.map_or(Ok(()), DemoNode::await_stop)?;
+                    if let Some(node) = node {
+                        print_answer(Ok(node.await_stop()?));
+                    }
                 }
                 Err(_) => {}
             }
@@ -255,7 +301,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Stops all nodes and waits for them. Returns the first failure.
+    /// Stops all nodes, including the frozen ones, and waits for them. Returns the first failure.
     pub(super) fn stop_all(self) -> Result<(), Failure> {
         let running: Vec<Running> =
             self.nodes.into_iter().filter_map(|node| node.running).collect();
@@ -272,39 +318,52 @@ impl Nodes {
         Ok(())
     }
 
-    /// Returns whether the demo goes on.
+    /// Carries out a command, and prints its answer. Returns whether the demo goes on.
     fn execute(&mut self, command: Command, help: &str) -> Result<bool, Failure> {
         let events = self.sender();
-        match command {
-            Command::Stop(port) => {
-                self.find(port).map_or(Ok(()), |node| node.stop(Stopper::stop))?
-            }
-            Command::Kill(port) => {
-                self.find(port).map_or(Ok(()), |node| node.stop(Stopper::kill))?
-            }
-            Command::Start(port) => {
-                if let Some(node) = self.find(port) {
-                    node.start(events);
-                }
-            }
+        let answer = match command {
+            Command::Stop(port) => self.stop(port, Stopper::stop)?,
+            Command::Kill(port) => self.stop(port, Stopper::kill)?,
+            Command::Start(port) => self.find(port).and_then(|node| node.start(events)),
+            Command::Freeze(port) => self.find(port).and_then(|node| node.freeze()),
+            Command::Resume(port) => self.find(port).and_then(|node| node.resume()),
             Command::Status => {
-                for node in &self.nodes {
-                    print(format_args!("{}  {}\n", node.settings.port, node.state()));
-                }
+                Ok(Vec::from_iter(self.nodes.iter().map(DemoNode::status_line)).join("\n"))
             }
-            Command::Help => print(format_args!("{help}")),
+            Command::Help => Ok(help.trim_end().to_owned()),
             Command::Quit => return Ok(false),
-        }
+        };
+        print_answer(answer);
         Ok(true)
     }
 
-    /// Returns the node on `port`, or tells the user that there is none.
-    fn find(&mut self, port: u16) -> Option<&mut DemoNode> {
-        let (first, last) = (self.nodes.first()?.settings.port, self.nodes.last()?.settings.port);
-        let node = self.nodes.iter_mut().find(|node| node.settings.port == port);
-        if node.is_none() {
-            print(format_args!("No node has port {port}. The ports are {first} to {last}.\n"));
+    fn stop(&mut self, port: u16, how: fn(&Stopper)) -> Result<Answer, Failure> {
+        match self.find(port) {
+            Ok(node) => node.stop(how),
+            Err(refusal) => Ok(Err(refusal)),
         }
-        node
+    }
+
+    /// Returns the node on `port`, or a sentence that says that there is none.
+    fn find(&mut self, port: u16) -> Result<&mut DemoNode, String> {
+        let ports = Vec::from_iter(self.nodes.iter().map(|node| node.settings.port));
+        let node = self.nodes.iter_mut().find(|node| node.settings.port == port);
+        node.ok_or_else(|| format!("No node has port {port}. The ports are {}.", listed(&ports)))
+    }
+}
+
+/// Returns ports as in "9000, 9001 and 9002".
+pub(super) fn listed(ports: &[u16]) -> String {
+    let words = Vec::from_iter(ports.iter().map(u16::to_string));
+    match &words[..] {
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => words.concat(),
+    }
+}
+
+fn print_answer(answer: Answer) {
+    match answer {
+        Ok(text) => print(format_args!("{text}\n")),
+        Err(text) => print(format_args!("Error: {text}\n")),
     }
 }

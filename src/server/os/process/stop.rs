@@ -1,4 +1,5 @@
-//! The two ways to stop a reactor: signals, and a [`Stopper`]. Both only set a flag and wake the loop.
+//! The two ways to stop a reactor: signals, and a [`Stopper`]. Both only set a flag and wake the loop. A
+//! [`Stopper`] can also freeze a reactor, which is how the demo imitates SIGSTOP for one of its nodes.
 //!
 //! SIGHUP makes a node reload its configuration. Only the demo, which has no configuration, exits when its terminal
 //! closes, unless it was started with SIGHUP ignored, as by nohup.
@@ -6,7 +7,7 @@
 //! Before a reactor catches SIGTERM and SIGINT, they end the process at once: see [`exit_on_signals`].
 
 use std::sync::{
-    Arc, LazyLock,
+    Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError,
     atomic::{AtomicBool, Ordering},
 };
 use std::{env, io, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
@@ -98,25 +99,72 @@ pub struct Stopper(Arc<Shared>);
 struct Shared {
     is_requested: AtomicBool,
     is_killed: AtomicBool,
+    freeze: Mutex<Freeze>,
+    resumed: Condvar,
     waker: Waker,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Freeze {
+    Frozen,
+    /// The reactor freezes when its turn has ended.
+    Requested,
+    Running,
 }
 
 impl Stopper {
     pub(crate) fn new(registry: &Registry, token: Token) -> io::Result<Self> {
-        let waker = Waker::new(registry, token)?;
-        Ok(Self(Arc::new(Shared { is_requested: false.into(), is_killed: false.into(), waker })))
+        Ok(Self(Arc::new(Shared {
+            is_requested: false.into(),
+            is_killed: false.into(),
+            freeze: Mutex::new(Freeze::Running),
+            resumed: Condvar::new(),
+            waker: Waker::new(registry, token)?,
+        })))
     }
 
-    /// Stops the reactor as SIGTERM does. Further calls change nothing.
+    /// Stops the reactor as SIGTERM does, even if it is frozen. Further calls change nothing.
     pub fn stop(&self) {
         self.0.is_requested.store(true, Ordering::Release);
+        self.resume();
         self.wake();
     }
 
     /// Stops the reactor before its next turn, without telling peers or clients. To them it looks like a crash.
     pub fn kill(&self) {
         self.0.is_killed.store(true, Ordering::Release);
+        self.resume();
         self.wake();
+    }
+
+    /// Asks the reactor to run no further turn until it is resumed. Its sockets stay open, so to peers and clients it
+    /// looks like a process that has got SIGSTOP. [`Stopper::is_frozen`] tells when its last turn has ended.
+    pub fn freeze(&self) {
+        let mut freeze = self.lock_freeze();
+        if *freeze == Freeze::Running {
+            *freeze = Freeze::Requested;
+            self.wake();
+        }
+    }
+
+    /// Lets a frozen reactor go on.
+    pub fn resume(&self) {
+        *self.lock_freeze() = Freeze::Running;
+        self.0.resumed.notify_one();
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        *self.lock_freeze() == Freeze::Frozen
+    }
+
+    /// Blocks the reactor's thread for as long as a freeze is wanted.
+    pub(crate) fn wait_while_frozen(&self) {
+        let mut freeze = self.lock_freeze();
+        // A second freeze may have been requested before this thread has noticed the end of the first.
+        while *freeze != Freeze::Running {
+            *freeze = Freeze::Frozen;
+            freeze = self.0.resumed.wait(freeze).unwrap_or_else(PoisonError::into_inner);
+        }
     }
 
     /// Wakes the loop.
@@ -132,6 +180,10 @@ impl Stopper {
 
     pub(crate) fn is_stop_requested(&self) -> bool {
         self.0.is_requested.load(Ordering::Acquire)
+    }
+
+    fn lock_freeze(&self) -> MutexGuard<'_, Freeze> {
+        self.0.freeze.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
