@@ -177,8 +177,6 @@ fn a_directory_of_format_5_opens() {
     for file in fs::read_dir(fixture).unwrap().map(Result::unwrap) {
         fs::copy(file.path(), opened.directory(0).join(file.file_name())).unwrap();
     }
-    // The directory was written at another port.
-    opened.add_flag(&format!("--advertise=localhost:{}", opened.ports[0]));
     opened.start_all();
     expect_keys(opened.ports[0], &keys_at(filled.ports[0]));
 }

@@ -90,7 +90,7 @@ fn a_directory_of_another_node_or_cluster_is_refused() {
         quorate(&args)
     };
     let parts = ["identity: belongs to cluster", &format!("localhost:{own}"), "--data"];
-    expect_refusal(&with(second, &[]), 2, &parts);
+    expect_refusal(&with(second, &[third]), 2, &parts);
     expect_refusal(&with(own, &[second, third]), 2, &parts);
 
     let mut nodes = Nodes::start(2);

@@ -364,8 +364,6 @@ fn a_directory_with_a_raft_log_is_verified_copied_and_opened() {
     let other = Nodes::start(1);
     run(&["restore", &file, "--to", &address(&other)]);
     assert_eq!(visible_strings(&other), changed_strings());
-    // The directory was written at another port.
-    nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
     nodes.start_all();
     assert_eq!(visible_strings(&nodes), changed_strings());
 }

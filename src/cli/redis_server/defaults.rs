@@ -36,9 +36,8 @@ pub(super) fn complete(
     let home = Directory::open_read_only(&data)
         .ok()
         .and_then(|mut it| Home::read(&mut it).or_else(|| log::home_of_files(&mut it)));
-    let is_alone = !given.is_set("peers")
-        && !given.is_set("join")
-        && home.as_ref().is_none_or(|it| it.others() == 0);
+    let is_alone =
+        !given.is_set("peers") && !given.is_set("join") && home.is_none_or(|it| it.others() == 0);
     let has_login = plan.password.is_some() || given.is_set("password-file");
     let has_users = plan.users.is_some() || given.is_set("acl-file");
     // In a cluster, trust-network also lets anybody pose as a member, which would bypass the users.
@@ -46,14 +45,10 @@ pub(super) fn complete(
     let accepts_nodes = OPEN_TO_NODES.iter().any(|name| given.is_set(name));
     let is_open = is_alone || trusts_network || accepts_nodes;
     let listen = listen_addresses(plan, &given, is_open, is_alone)?;
-    let own = format!("localhost:{port}");
-    let has_new_port =
-        home.is_some_and(|it| it.name().starts_with("localhost:") && it.name() != own);
     for (applies, name, value) in [
         (true, "data", &*data.to_string_lossy()),
         (!listen.is_empty(), "listen", &listen.join(",")),
         (keeps_nothing, "fsync", "everysec"),
-        (is_alone && has_new_port, "advertise", &own),
         (keeps_nothing, "keep-history", "0"),
         (plan.daemonizes, "log-file", "/dev/null"),
     ] {

@@ -1,5 +1,9 @@
 //! Determines which member a starting node is: from its data directory, from the cluster that it joins, or from its
 //! flags.
+//!
+//! A directory records the address of its node. A single node simply takes the address that it is started with. Other
+//! nodes depend on the address of a member or a shard, so that changes only with `--advertise`. In both cases the node
+//! starts under its recorded name, and then commits the new address as a change of its configuration.
 
 use std::{path::Path, sync::mpsc, thread, time::Duration};
 
@@ -151,9 +155,16 @@ impl MembershipOptions<'_> {
             Some(home)
                 if home.configuration.is_some()
                     || !self.join.is_empty()
-                    || self.has_moved(&home) =>
+                    || self.has_moved(&home)
+                    || self.is_single(&home) =>
             {
                 self.resume(&home)
+            }
+            Some(home)
+                if self.has_other_nodes(&home)
+                    && !home.members.contains(&self.from_flags.own().name) =>
+            {
+                Err(self.refuse_address(&home))
             }
             // Data without an identity is a restored backup, or is damaged.
             None if self.discovers && !self.data.repair && !self.has_files_of_joined_member() => {
@@ -196,12 +207,43 @@ impl MembershipOptions<'_> {
         self.advertises && peers.eq(home.members.iter().filter(|name| *name != home.name()))
     }
 
+    /// Whether neither the flags nor the directory name any other node.
+    fn is_single(&self, home: &Home) -> bool {
+        self.from_flags.len() == 1 && self.join.is_empty() && !self.has_other_nodes(home)
+    }
+
+    /// Whether the directory is that of a member of a larger cluster, or of a shard.
+    fn has_other_nodes(&self, home: &Home) -> bool {
+        home.others() > 0
+            || Directory::open_read_only(&self.data.path)
+                .is_ok_and(|mut directory| Home::had_shards(&mut directory))
+    }
+
+    /// Returns the error for a directory whose member has another address than this node.
+    fn refuse_address(&self, home: &Home) -> Failure {
+        let (id, name, own) = (home.node.0, home.name(), self.own());
+        let others = home.members.iter().map(String::as_str).filter(|other| *other != name);
+        let others = Vec::from_iter(others).join(",");
+        let cluster = match home.others() {
+            0 if self.has_other_nodes(home) => " of a shard".to_owned(),
+            0 => String::new(),
+            _ => format!(" of a cluster with {others}"),
+        };
+        // A founder whose cluster has never changed is recognized by its peers: see `has_moved`.
+        let needs_peers = home.configuration.is_none() && self.join.is_empty() && home.others() > 0;
+        let peers = if needs_peers { format!(", with --peers {others}") } else { String::new() };
+        self.refuse(format_args!(
+            "it belongs to member {id} ({name}){cluster}, and this node is {own}. Start it as {name}, or choose \
+             another directory with --data. If the member has moved, add --advertise {own}{peers}"
+        ))
+    }
+
     fn refuse(&self, why: std::fmt::Arguments<'_>) -> Failure {
         Failure::Refused(format!("data directory {}: {why}", self.data.path.display()))
     }
 
     fn resume(&self, home: &Home) -> Result<Members, Failure> {
-        let (id, name, own) = (home.node.0, home.name(), self.own());
+        let (id, own) = (home.node.0, self.own());
         let Some(mut members) = home
             .last_configuration()
             .and_then(|configuration| Members::of(configuration, home.node))
@@ -212,11 +254,8 @@ impl MembershipOptions<'_> {
                  acknowledged writes: save them with `quorate backup DIR FILE`"
             )));
         };
-        if members.set_address(home.node, own) && !self.advertises {
-            return Err(self.refuse(format_args!(
-                "it belongs to member {id} ({name}), and this node is {own}; choose another directory with --data \
-                 or, if the member has moved, add --advertise"
-            )));
+        if members.set_address(home.node, own) && !self.advertises && !self.is_single(home) {
+            return Err(self.refuse_address(home));
         }
         if self.from_flags.len() > 1 && self.from_flags.names() != members.names() {
             tracing::info!(

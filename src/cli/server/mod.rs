@@ -309,7 +309,7 @@ fn cluster_lines(listening: &[SocketAddr], members: &Members) -> String {
     let peers: Vec<String> =
         members.peers().map(|peer| format!("{peer} {}", members.name(peer))).collect();
     let peers = if peers.is_empty() { "none".to_owned() } else { peers.join(", ") };
-    let (me, name) = (members.me(), members.name(members.me()));
+    let (me, name) = (members.me(), members.address(members.me()));
     let majority = match (members.configuration().voters().count(), members.quorum()) {
         _ if !members.own().is_voter => "it votes once it has all data".to_owned(),
         (1, _) => "it is a majority by itself".to_owned(),

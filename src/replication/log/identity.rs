@@ -162,6 +162,11 @@ impl Home {
         matches!(Identity::load(disk), Ok(Err(Fault::Format { .. })))
     }
 
+    /// Whether a directory's identity file says that its cluster has ever been one of several shards.
+    pub fn had_shards<D: Disk>(disk: &mut D) -> bool {
+        matches!(Identity::load(disk), Ok(Ok(identity)) if identity.milestone == Milestone::Shards)
+    }
+
     /// Returns the last configuration that was recorded, or else the initial one of the founders.
     pub fn last_configuration(&self) -> Option<Configuration> {
         let founders = self.members.iter().map(|name| MemberAddress::parse(name).ok());

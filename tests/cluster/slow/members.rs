@@ -270,7 +270,7 @@ fn a_stored_directory_with_a_configuration_opens() {
     {
         fs::copy(file.path(), fleet.directory(a).join(file.file_name())).unwrap();
     }
-    assert_says(&quorate(&fleet.command(a, &[])), 2, "add --advertise");
+    assert_says(&quorate(&fleet.command(a, &["--join", &name(b)])), 2, "add --advertise");
     fleet.relocate(a, b, &[]);
     assert_eq!(id_of(b, b), 1);
     everywhere(b, "GET name", "john");

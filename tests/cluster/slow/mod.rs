@@ -18,6 +18,7 @@ mod laggards;
 mod members;
 mod moving;
 mod new_copies;
+mod new_port;
 mod program;
 mod resuming;
 mod retention;

@@ -25,7 +25,7 @@ use super::{
 };
 use base::time::Millis;
 use log::{
-    DiskError,
+    DiskError, Home,
     archive::{Archiver, Stepped, folder_name},
 };
 use node::{ArchiveFailure, ArchiveState};
@@ -201,6 +201,11 @@ impl Copier {
     /// Opens the node's subfolder. If it has the log of another past, it is renamed, and a new one is begun.
     fn attach(&mut self) -> Result<(Directory, Archiver), DiskError> {
         self.check_root()?;
+        if !self.folder.exists()
+            && let Some(earlier) = self.folder_of_earlier_address()
+        {
+            self.folder = earlier;
+        }
         for _ in 0..2 {
             let mut archive = Directory::own(&self.folder)?;
             if let Some(archiver) = Archiver::attach(&mut self.source, &mut archive)? {
@@ -216,5 +221,17 @@ impl Copier {
             );
         }
         Err(self.error("open", "another process writes there".to_owned()))
+    }
+
+    /// Returns the subfolder that this data directory has had under another address. Without that, a node on port 0
+    /// would leave a whole copy of its data behind at each start.
+    fn folder_of_earlier_address(&mut self) -> Option<PathBuf> {
+        // The name of a subfolder ends with the directory id. That is a time, which another node may have too.
+        let id_of = |path: &Path| Some(path.to_str()?.rsplit_once('-')?.1.to_owned());
+        let owner_of =
+            |path: &Path| Some(Home::read(&mut Directory::open_read_only(path).ok()?)?.owner());
+        let (id, owner) = (id_of(&self.folder), Home::read(&mut self.source)?.owner());
+        let folders = fs::read_dir(self.folder.parent()?).ok()?.flatten().map(|entry| entry.path());
+        folders.filter(|path| id_of(path) == id && owner_of(path) == Some(owner)).min()
     }
 }
