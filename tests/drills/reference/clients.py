@@ -45,7 +45,8 @@ def examples(ioredis: str, sentinels: list[str], password: str) -> dict[str, str
     bull = re.sub("const sentinels.*", addresses, bull).replace("const connection = {", "const connection = {" + login)
     bull = re.sub(r"sentinelCommandTimeout: \d+", timeout, bull)
     preamble = "\n".join(re.findall("import fs.*|const ca.*", ioredis))
-    python = section("../develop/connecting.md#passwords-and-tls").file("python")
+    python = section("../develop/sentinel-clients.md#redis-py").file("python").partition("sentinels = ")[0]
+    python += section("../develop/connecting.md#passwords-and-tls").file("python")
     python = re.sub("(?m)^sentinels = .*", f"sentinels = {[(name, 26379) for name in sentinels]}", python)
     return {
         "ioredis": ioredis + "export { client };",

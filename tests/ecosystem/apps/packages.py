@@ -65,12 +65,12 @@ def build_go(place: Path) -> Path:
     return place / "program"
 
 
-def python(name: str = "python", pins: Path = HERE / "requirements.txt") -> Path:
+def python(name: str = "python", pins: Path = HERE / "requirements.txt", interpreter: str = sys.executable) -> Path:
     """Returns a Python interpreter that has the packages of a file of requirements. Each file needs its own name."""
     folder = INSTALLED / name
     if not is_current(folder, pins):
         print(f"installing packages with pip into {folder}", file=sys.stderr)
-        install(sys.executable, "-m", "venv", folder)
+        install(interpreter, "-m", "venv", folder)
         install(folder / "bin" / "pip", "install", "-q", "--no-compile", "-r", pins)
         shutil.copy(pins, folder / "installed")
     return folder / "bin" / "python"

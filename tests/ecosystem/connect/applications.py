@@ -70,6 +70,8 @@ class Application:
     appends: str = ""
     # Its setup by language, in place of an example.
     code: dict[str, str] = field(default_factory=dict)
+    # The heading of a Python example whose classes its own example uses.
+    builds_on: str = ""
     # For a program that `prepare` does not know: fills a folder, and returns the commands to run in it.
     build: Callable[[Path], list[Command]] | None = None
 
@@ -143,7 +145,7 @@ APPLICATIONS = [
     # The first begins at the node that is killed. The second begins at a follower, whose own port it would refuse.
     glide_on_shared_ports("GLIDE", SHARED_PORTS),
     glide_on_shared_ports("GLIDE-follower", SHARED_PORTS[::-1]),
-    Application("TLS", "Passwords and TLS", "writer.py", "python3"),
+    Application("TLS", "Passwords and TLS", "writer.py", "python3", builds_on="redis-py"),
     Application("HAProxy", "HAProxy", "writer.py", "haproxy", is_proxied=True),
     Application("Celery-proxy", "Celery behind HAProxy", "jobs.py", "haproxy", is_queue=True, pops=1, is_proxied=True),
     Application("DNS", "One name with three addresses", "writer.py", "python3", survives=("kill",)),
@@ -202,6 +204,8 @@ def prepare(application: Application, place: Place, home: Path) -> list[Command]
         shutil.copy(place.authority, home)
     code = {language: place.with_own_ports(text) for language, text in application.code.items()}
     code = code or examples(application.heading, place)
+    if application.builds_on:
+        code["python"] = examples(application.builds_on, place)["python"].partition("sentinels = ")[0] + code["python"]
     commands = prepare_program(application, code, home)
     if application.is_proxied:
         (home / "haproxy.cfg").write_text(code.get("haproxy") or examples("HAProxy", place)["haproxy"])
