@@ -19,6 +19,7 @@ use crate::{
 /// Flags and names that a page mentions without their program, as (page, whose they are, names).
 const OF_OTHERS: &[(&str, &str, &str)] = &[
     ("develop/connecting", "HAProxy", "check-ssl default-server tcp-check"),
+    ("develop/python", "Celery", "--without-gossip --without-heartbeat --without-mingle"),
     ("develop/sentinel-clients", "Celery", "--concurrency --prefetch-multiplier"),
     ("develop/sentinel-clients", "Celery", "--without-gossip --without-heartbeat --without-mingle"),
     ("evidence/failover", "Celery", "--without-gossip --without-heartbeat --without-mingle"),

@@ -1,7 +1,7 @@
 //! The nodes of the demo, and the loop that stops, starts and freezes them.
 //!
-//! A program can drive the demo through pipes. A command for a node is answered with one line, once it has taken effect.
-//! The line begins with `Error:` if the command has changed nothing.
+//! A program can drive the demo through pipes. A command for a node is answered with one line, once it has taken
+//! effect. The line begins with `Error:` if the command has changed nothing.
 
 use std::{
     io::{self, IsTerminal as _},
