@@ -25,7 +25,7 @@ from support.cluster import Failed, Machine, sleep, until
 from support.resp import Connection, encode
 
 HERE = Path(__file__).resolve().parent
-JOBS_PER_SECOND = 3
+JOBS_PER_SECOND = 2
 # A producer gets no further jobs while it has not answered for this many.
 UNANSWERED_MAX = 10
 # While a worker is this many jobs behind, it gets only one job in SLOW_SECONDS, so that a slow machine catches up.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import signal
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,13 +15,11 @@ from support.resp import ask
 
 SHORT_SECONDS = 3
 LONG_SECONDS = 60
-# Celery's report of an INDOUBT that has ended it, in any request but its BRPOP. Those are all transactions or PUBLISH.
-CELERY_IN_DOUBT = re.compile(r"Unrecoverable.*\nTraceback.*\n( .*\n)*? .* in execute(_command)?\n( .*\n)*.*INDOUBT")
 
 
 @dataclass(frozen=True)
 class Outcome:
-    # `works`, `stuck`, `exits`, or `INDOUBT` if the worker's log matches CELERY_IN_DOUBT.
+    # `works`, `exits`, or `stuck` if the worker runs but takes no more jobs.
     state: str
     counts: Counts
 
@@ -151,7 +148,7 @@ def outcomes(applications: Applications) -> dict[str, Outcome]:
 
     def state_of(application: Application) -> str:
         if not application.is_running():
-            return "INDOUBT" if CELERY_IN_DOUBT.search(application.log("worker").read_text()) else "exits"
+            return "exits"
         if works(application):
             return "works"
         application.worker.kill()

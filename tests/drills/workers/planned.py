@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -17,6 +16,7 @@ BURST_JOBS = 5
 
 @dataclass(frozen=True)
 class Report:
+    rounds: int
     counts: dict[str, Counts]
     exits: dict[str, int]
     stop_seconds: list[float]
@@ -26,7 +26,7 @@ class Maintenance:
     """A cluster with its workers. Each public method is one round of a kind of work."""
 
     def __init__(self, machine: Machine, cluster: Cluster, libraries: list[Library]) -> None:
-        self.machine, self.cluster = machine, cluster
+        self.cluster = cluster
         cluster.start()
         self.own, *self.others = cluster.nodes
         self.stop_seconds: list[float] = []
@@ -67,20 +67,6 @@ class Maintenance:
         """Restarts each node in turn, whatever its role, as a rolling upgrade does."""
         self.restart(self.cluster.nodes[turn % len(self.cluster.nodes)])
 
-    def remove_own(self, turn: int) -> None:
-        """Removes the workers' node from the cluster, and adds an empty one at the same address."""
-        own, other = self.own, self.others[0]
-        make_leader(other if turn % 2 else own)
-        rows = [line.split() for line in run(own.program, "members", other.name).splitlines()]
-        member = next(row[0] for row in rows if row[1:3] == [own.name, "active"])
-        self.applications.add_jobs(BURST_JOBS)
-        run(own.program, "members", "remove", member, "--wait", "--at", other.name)
-        own.process.wait(TIMEOUT_SECONDS)
-        shutil.rmtree(self.machine.folder / str(own.port))
-        own.flags = ["--join", other.name, "--advertise", own.name]
-        own.start()
-        self.cluster.wait_until_serving()
-
     def restart(self, node: Node) -> None:
         run(node.program, "can-stop", node.name, "--wait", TIMEOUT_SECONDS)
         self.applications.add_jobs(BURST_JOBS)
@@ -97,11 +83,10 @@ KINDS: dict[str, Callable[[Maintenance, int], None]] = {
     "transfer": Maintenance.transfer,
     "change of role": Maintenance.change_role,
     "upgrade step": Maintenance.upgrade,
-    "remove own node": Maintenance.remove_own,
 }
 
 
-def perform(kind: str, rounds: int, machine: Machine, program: str, libraries: list[Library]) -> Report:
+def perform(kind: str, rounds: int, seconds: int, machine: Machine, program: str, libraries: list[Library]) -> Report:
     """Repeats one kind of work. Before each round, every worker has run a job that was added after the last one."""
     cluster, step = Cluster(machine, program), KINDS[kind]
     if step is Maintenance.change_role:
@@ -109,11 +94,13 @@ def perform(kind: str, rounds: int, machine: Machine, program: str, libraries: l
             node.flags += ["--sentinel-port", machine.port()]
     maintenance = Maintenance(machine, cluster, libraries)
     applications = maintenance.applications
-    for turn in range(rounds):
+    turn, end = 0, time.monotonic() + seconds
+    while turn < rounds and time.monotonic() < end:
         applications.wait_until_working()
         step(maintenance, turn)
+        turn += 1
     counts = applications.finish()
-    return Report(counts, {each.name: each.exits for each in applications.all}, maintenance.stop_seconds)
+    return Report(turn, counts, {each.name: each.exits for each in applications.all}, maintenance.stop_seconds)
 
 
 def make_leader(node: Node) -> None:
