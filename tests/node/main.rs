@@ -90,6 +90,7 @@ mod spill;
 mod stage;
 mod staging;
 mod standby_stream;
+mod stream_limits;
 mod stuck_disk;
 mod three;
 mod tracking;
