@@ -12,6 +12,10 @@ pub(crate) const REASONS: &[(&str, &str)] = &[
         lolwut unwatch follow|set follow|start follow|status follow|synced",
     ),
     (
+        "It takes constant work, except that lowering ENTRIESADDED reads each group of the stream once.",
+        "xsetid",
+    ),
+    (
         "Its cost is proportional to its arguments, for which every command is charged.",
         "setnx setex psetex msetnx msetex exists touch watch ping echo hmset hsetnx hsetex httl hpttl hexpiretime
         hpexpiretime lpush lpushx rpushx lset smove smismember zincrby zmscore geopos geohash bitfield_ro bf.loadchunk

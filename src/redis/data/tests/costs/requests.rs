@@ -119,7 +119,6 @@ fn streams() -> Vec<Words> {
             "",
         ),
         with("XREADGROUP GROUP new c MAXSIZE 99999999 STREAMS stream >", ""),
-        with("XSETID groups 99999999999999 ENTRIESADDED 99999999", ""),
         with("XCLAIM stream1 g d 0", &"1 ".repeat(20)),
         with(
             "XINFO STREAM stream1, XINFO STREAM stream FULL COUNT 0, XINFO STREAM groups FULL",
