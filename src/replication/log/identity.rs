@@ -164,7 +164,7 @@ impl Home {
 
     /// Whether a directory's identity file says that its cluster has ever been one of several shards.
     pub fn had_shards<D: Disk>(disk: &mut D) -> bool {
-        matches!(Identity::load(disk), Ok(Ok(identity)) if identity.milestone == Milestone::Shards)
+        matches!(Identity::load(disk), Ok(Ok(identity)) if identity.reached.milestone == Milestone::Shards)
     }
 
     /// Returns the last configuration that was recorded, or else the initial one of the founders.
