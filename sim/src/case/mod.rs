@@ -20,7 +20,7 @@ pub use oversized::{Burst, Costly, Excess, Grouping, LargeWrite, Oversized, Reso
 pub use queues::{Leaving, QUEUE_DB, Queue, QueueConnection, QueueOp};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
-pub use sessions::{Port, Roles, Session, Task};
+pub use sessions::{Port, Production, Roles, Session, Task};
 pub use shards::{MoveStep, OlderDisks, Severity, Shards};
 pub use spill::{Spill, SpillEnding, SpillingNode};
 use std::ops::Range;

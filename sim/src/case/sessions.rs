@@ -30,6 +30,18 @@ pub enum Roles {
     True,
 }
 
+/// What an idempotent producer sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Production {
+    /// The number of the stream, which other producers may use too.
+    pub stream: u64,
+    pub jobs: u64,
+    /// Whether it uses IDMPAUTO instead of IDMP.
+    pub is_hashed: bool,
+    /// Whether it sends each job again after its first acknowledgement, as if that had been lost.
+    pub ignores_replies: bool,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Task {
     /// Sends these commands as a pipeline. A word that begins with `0x` stands for bytes in hexadecimal.
@@ -42,6 +54,8 @@ pub enum Task {
     Increment,
     /// Sends CLIENT PAUSE, and then a write to another member.
     Pause { for_ms: u64, holds_reads: bool },
+    /// Adds jobs to a stream, and resends each until it is acknowledged. Then releases one with XNACK, and claims it.
+    Produce(Production),
     /// Reads the counter after READONLY, and again after READWRITE.
     ReadOnly,
     /// Creates a user, and after `wait_ms` deletes it or takes its keys away. Then logs in as that user at the node

@@ -31,7 +31,10 @@ use crate::{
     report::{Coverage, Report},
     trace::{EventKind, Trace},
 };
-use base::probe::{Hook, claims::take_heard, take_reached};
+use base::{
+    probe::{Hook, claims::take_heard, take_reached},
+    protocol::Protocol,
+};
 use data::store::strong::Standing;
 
 use client_state::SimClient;
@@ -510,7 +513,11 @@ impl<'c> World<'c> {
         };
         let nodes = self.hosts.iter().enumerate().map(view).collect();
         let has_lost = self.disaster_loss.last_start_us().is_some();
-        let view = View { now_us: self.net.now_us, nodes, has_lost, has_fault: self.faults_on > 0 };
+        let has_old_node = self.hosts.iter().enumerate().any(|(id, host)| {
+            self.case.config.protocol(id, host.incarnation.max(1)) < Protocol::NEW_COMMANDS
+        });
+        let (now_us, has_fault) = (self.net.now_us, self.faults_on > 0);
+        let view = View { now_us, nodes, has_lost, has_fault, has_old_node };
         let judged = self.sessions.wake(id, &mut self.net, &mut self.trace, &view);
         self.note_claim(judged);
     }

@@ -45,6 +45,8 @@ subjects! {
         "waited",
         /// No client sees a shared counter fall.
         "counter",
+        /// A job that a producer has resent with IDMP is in its stream once, and a released one is delivered again.
+        "exactly once",
         /// No member acknowledges a write during CLIENT PAUSE.
         "pause",
         /// All members have an acknowledged STRONGDATABASES.

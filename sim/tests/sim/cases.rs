@@ -325,6 +325,7 @@ const BUGS_AND_ORACLES: &[(Mutant, &str)] = &[
     (Mutant::ReloadsAclFile, "acl file"),
     (Mutant::FollowsLateAclFile, "acl file"),
     (Mutant::PausesAlone, "pause"),
+    (Mutant::AddsDuplicate, "exactly once"),
     (Mutant::ReadOnlyStays, "counter"),
     (Mutant::ReadOnlySkipsLease, "counter"),
     (Mutant::NamesFirstMember, "sentinel"),

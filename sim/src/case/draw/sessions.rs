@@ -2,7 +2,7 @@
 
 use super::queues::{is_wide, moment_ms};
 use crate::{
-    case::{Case, FaultKind, Feature, Features, Port, Roles, Session, Task},
+    case::{Case, FaultKind, Feature, Features, Port, Production, Roles, Session, Task},
     chance::Chance,
 };
 
@@ -62,6 +62,9 @@ pub(super) fn add(case: &mut Case, features: Features) {
             at_ms += chance.below(6 * case.config.slowest_ms() + 1);
         }
     }
+    if features.has_any(&[Feature::AllCommands, Feature::Queues]) {
+        add_producers(case, rounds, nodes);
+    }
     case.sessions.sort_by_key(|session| session.at_ms);
     if !case.sessions.is_empty() {
         let limits = &mut case.config.limits;
@@ -96,6 +99,22 @@ pub(super) fn limit_roles(case: &mut Case) {
         || (case.shards.is_some() && case.following.is_none());
     if case.config.has_sentinel_ports && allows_no_errors {
         case.roles = case.roles.and(Some(Roles::AllMasters));
+    }
+}
+
+fn add_producers(case: &mut Case, count: u64, nodes: usize) {
+    let chance = &mut Chance::new(case.seed, "producers", 0);
+    for _ in 0..count {
+        let production = Production {
+            stream: chance.below(3),
+            jobs: chance.between(1, 4),
+            is_hashed: chance.percent(30),
+            ignores_replies: chance.percent(30),
+        };
+        let (at_ms, node) =
+            (moment_ms(chance, &case.config, &case.faults), chance.below(nodes as u64));
+        let task = Task::Produce(production);
+        case.sessions.push(Session { at_ms, node: node as usize, port: Port::Main, task });
     }
 }
 

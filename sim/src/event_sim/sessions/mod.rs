@@ -1,6 +1,7 @@
 //! The connections of a case's sessions. [`tasks`] decides what they send, and judges the replies.
 //!
-//! A session polls its connection, and gives up if the connection ends or its replies take too long.
+//! A session polls its connection, and gives up if the connection ends or its replies take too long. Only a producer
+//! then tries again.
 
 use super::net::{Event, Net};
 use crate::{
@@ -20,6 +21,7 @@ use tasks::Progress;
 pub(super) use tasks::Tasks;
 
 mod connection;
+mod producers;
 mod revocations;
 mod roles;
 mod searches;
@@ -159,6 +161,9 @@ impl<'c> Sessions<'c> {
         let Some(node) = nodes.find(|node| is_fault || view.nodes[*node].listens) else {
             return State::Done;
         };
+        if matches!(session.task, Task::Produce(_)) && !self.tasks.may_extend_streams(view) {
+            return State::Done;
+        }
         let mut connection = Connection::open(self.case, (node, session.port), net, view);
         let (progress, commands) = self.tasks.begin(Session { node, ..session }, view);
         connection.send(net, trace, &commands);
@@ -175,7 +180,9 @@ impl<'c> Sessions<'c> {
     ) -> Result<State, Failure> {
         let next = match connection.receive(net, trace) {
             Some(answers) => self.tasks.on_answers(&mut progress, &answers, view)?,
-            None if net.is_dead(connection.end) || net.now_us > connection.until_us => Next::Close,
+            None if net.is_dead(connection.end) || net.now_us > connection.until_us => {
+                self.tasks.on_silence(&mut progress, view)?
+            }
             None => return Ok(State::Open(progress, connection)),
         };
         match next {

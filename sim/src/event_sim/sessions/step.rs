@@ -10,6 +10,8 @@ pub(in crate::event_sim) struct View {
     /// Whether a disaster recovery start or a rescue may have lost committed writes.
     pub(in crate::event_sim) has_lost: bool,
     pub(in crate::event_sim) has_fault: bool,
+    /// Whether a node speaks the protocol of the last release, or will when it first starts.
+    pub(in crate::event_sim) has_old_node: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

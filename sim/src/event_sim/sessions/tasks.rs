@@ -9,6 +9,7 @@ use data::command::op::Answer;
 use node::backup::{BackupReader, Piece};
 
 use super::{
+    producers::{Producers, Producing},
     revocations::{Revocation, Revocations},
     searches::{Searches, Searching},
     step::{Next, NodeView, View},
@@ -24,6 +25,8 @@ const SELECT_COUNTER: &str = "SELECT 10";
 const SELECT_COMMANDS: &str = "SELECT 8";
 /// The errors which mean that a node did not understand a command.
 const MISUNDERSTOOD: [&str; 3] = ["ERR syntax", "ERR unknown", "ERR wrong number"];
+/// The commands of `commands.txt` that store what the last release can't read.
+const EXTENDING: [&str; 3] = ["XCFGSET", "XIDMPRECORD", "XNACK"];
 /// The part of a pause that must pass in real time. A node's clock may be 10 % fast.
 const PAUSE_PERCENT: u64 = 90;
 
@@ -40,6 +43,7 @@ pub(in crate::event_sim) struct Tasks<'c> {
     pub(in crate::event_sim) failover_until_us: u64,
     /// The ports that have given a client what it asked for.
     pub(in crate::event_sim) used: Features,
+    producers: Producers,
     pub(in crate::event_sim) revocations: Revocations,
     pub(in crate::event_sim) searches: Searches<'c>,
 }
@@ -60,6 +64,7 @@ enum Stage {
     Copying(BackupReader, i64),
     /// The session has sent a write to this node, which is paused.
     Held(usize),
+    Producing(Producing),
     Revoking(Revocation),
     Searching(Searching),
 }
@@ -75,6 +80,7 @@ impl<'c> Tasks<'c> {
             is_flushed,
             failover_until_us: 0,
             used: Features::default(),
+            producers: Producers::default(),
             revocations: Revocations::default(),
             searches: Searches::new(case),
         }
@@ -84,7 +90,13 @@ impl<'c> Tasks<'c> {
     pub(super) fn begin(&mut self, session: Session, view: &View) -> (Progress, Vec<String>) {
         let mut stage = Stage::Begun;
         let commands = match &session.task {
-            Task::Commands(commands) => [&[SELECT_COMMANDS.to_owned()], &commands[..]].concat(),
+            Task::Commands(commands) => {
+                let extends =
+                    |command: &str| EXTENDING.iter().any(|name| command.starts_with(name));
+                let sent =
+                    commands.iter().filter(|it| !extends(it) || self.may_extend_streams(view));
+                [SELECT_COMMANDS.to_owned()].into_iter().chain(sent.cloned()).collect()
+            }
             Task::Failover => vec![match session.port {
                 Port::Cluster => "CLUSTER FAILOVER".to_owned(),
                 Port::Main => "FAILOVER".to_owned(),
@@ -95,6 +107,11 @@ impl<'c> Tasks<'c> {
             Task::Pause { for_ms, holds_reads } => {
                 let mode = if *holds_reads { "ALL" } else { "WRITE" };
                 vec![format!("CLIENT PAUSE {for_ms} {mode}")]
+            }
+            Task::Produce(production) => {
+                let (producing, commands) = self.producers.begin(session.node, *production);
+                stage = Stage::Producing(producing);
+                commands
             }
             Task::ReadOnly => {
                 let get = &format!("GET {COUNTER}");
@@ -135,6 +152,13 @@ impl<'c> Tasks<'c> {
             let detail = format!("{:?} was answered {answers:?}", progress.session);
             return Err(Failure::new(Kind::Safety, "replies", &detail));
         }
+        if let Stage::Producing(producing) = &mut progress.stage {
+            return self.producers.on_answers(
+                producing,
+                answers,
+                (view, self.is_flushed || view.has_lost),
+            );
+        }
         if let Stage::Revoking(revocation) = &mut progress.stage {
             return self.revocations.on_answers(revocation, &progress.session.task, answers, view);
         }
@@ -170,6 +194,24 @@ impl<'c> Tasks<'c> {
             _ => {}
         }
         Ok(Next::Close)
+    }
+
+    /// Decides what a session does whose connection has ended, or whose replies take too long.
+    pub(super) fn on_silence(
+        &mut self,
+        progress: &mut Progress,
+        view: &View,
+    ) -> Result<Next, Failure> {
+        match progress.stage {
+            Stage::Producing(_) => self.on_answers(progress, &[], view),
+            _ => Ok(Next::Close),
+        }
+    }
+
+    /// Whether clients may try to use producers and XNACK. The cluster refuses that while a member runs the last
+    /// release. But if such a node only joins later, it is refused itself, and no operator of a run upgrades it.
+    pub(super) fn may_extend_streams(&self, view: &View) -> bool {
+        !view.has_old_node || (self.case.shards.is_none() && self.has_fixed_members())
     }
 
     fn increment(&mut self) -> Vec<String> {
@@ -310,6 +352,7 @@ fn check_pause(progress: &Progress, for_ms: u64, view: &View) -> Result<(), Fail
         Stage::Begun
         | Stage::Copying(..)
         | Stage::Held(_)
+        | Stage::Producing(_)
         | Stage::Revoking(_)
         | Stage::Searching(_) => Ok(()),
     }
