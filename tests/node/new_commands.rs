@@ -6,7 +6,14 @@ use data::rdb::{self, Producers, Stream, Value};
 use crate::stage::Stage;
 
 /// Each of these succeeds once the stream `K0a` exists. Some only run a command, and others store something new.
-const NEW_COMMANDS: [&str; 7] = [
+const NEW_COMMANDS: [&str; 14] = [
+    "LMOVEM K0l K0m LEFT LEFT COUNT 1 OBO",
+    "BLMOVEM K0l K0m LEFT LEFT 0.01 COUNT 1 OBO",
+    "ZMOVE K0y K0z MIN",
+    "BZMOVE K0y K0z MIN 0.01",
+    "ZMOVEMEMBER K0y K0z MEMBERS 1 a",
+    "SDIFFCARD 1 K0s",
+    "SUNIONCARD 1 K0s",
     "XNACK K0a g FAIL IDS 1 1-1",
     "EVAL \"return redis.call('XNACK', KEYS[1], 'g', 'FAIL', 'IDS', 1, '1-1')\" 1 K0a",
     "XADD K0a IDMP shop 7 * f v",
