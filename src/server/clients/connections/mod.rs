@@ -891,6 +891,7 @@ mod tests {
                 wrote: Default::default(),
                 client_info: ClientInfo::new(addresses, None, now, login),
                 asked: Default::default(),
+                jobs: Default::default(),
             };
             all.insert(link, client);
 
