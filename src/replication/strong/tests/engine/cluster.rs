@@ -25,7 +25,8 @@ use net::{
     wire::{Frame, FrameStep},
 };
 use quorate_strong::{
-    After, BlockProgress, Engine, OriginId, Outcome, Replicator, Response, Submission, Ticket, Turn,
+    After, BlockProgress, Engine, Finished, OriginId, Outcome, Replicator, Response, Submission,
+    Ticket, Turn,
 };
 
 /// The node of another shard that relays requests.
@@ -290,8 +291,7 @@ impl Cluster {
             engine.replicator.poll_write(None, usize::MAX, u64::MAX, disk);
             *written_at = self.now.mono + Millis(1 + self.sync_time);
         }
-        while let Some(strong::Finished { client, replies, outcome, .. }) =
-            engine.sessions.poll_finished()
+        while let Some(Finished { client, replies, outcome, .. }) = engine.sessions.poll_finished()
         {
             self.replies.entry((at, client)).or_default().push_str(&match outcome {
                 Outcome::Answered => text_of(replies),
