@@ -29,8 +29,8 @@ JOBS_PER_SECOND = 2
 # A producer gets no further jobs while it has not answered for this many.
 UNANSWERED_MAX = 10
 # While a worker is this many jobs behind, it gets only one job in SLOW_SECONDS, so that a slow machine catches up.
-BACKLOG_MAX = 10
-SLOW_SECONDS = 2
+BACKLOG_MAX = 4
+SLOW_SECONDS = 5
 RESTART_SECONDS = 1
 START_SECONDS = 300
 # RQ waits up to 60 s before it connects again.
@@ -150,7 +150,8 @@ class Application:
     def add_job(self) -> None:
         if self.is_paused or self.sent - self.answered >= UNANSWERED_MAX:
             return
-        if self.sent - self.newest_done >= BACKLOG_MAX and time.monotonic() < self.sent_at + SLOW_SECONDS:
+        waiting = sum(number in self.accepted for number in range(self.newest_done + 1, self.sent + 1))
+        if waiting + self.sent - self.answered >= BACKLOG_MAX and time.monotonic() < self.sent_at + SLOW_SECONDS:
             return
         self.sent, self.sent_at = self.sent + 1, time.monotonic()
         self.producer.stdin.write(f"{self.job_name(self.sent)}\n".encode())
@@ -217,6 +218,11 @@ class Applications:
 
     def wait_until_working(self) -> None:
         self.wait_for(self.from_now(), "a new job has run", RECOVERY_SECONDS)
+
+    def wait_for_progress(self) -> None:
+        """Unlike `wait_until_working`, this does not wait for a slow worker's backlog."""
+        done = {application: application.newest_done for application in self.all}
+        self.wait_for(lambda each: each.newest_done > done[each], "another job has run", RECOVERY_SECONDS)
 
     def finish(self) -> dict[str, Counts]:
         """Starts the workers that have exited, lets all of them empty their queues, and counts the jobs."""

@@ -15,11 +15,13 @@ from support.resp import ask
 
 SHORT_SECONDS = 3
 LONG_SECONDS = 60
+# Celery 5.7 sometimes ends with this error if its connection breaks while it acknowledges a task, with Redis too.
+CELERY_BUG = "Unrecoverable error: AttributeError(\"'NoneType' object has no attribute 'hostname'\")"
 
 
 @dataclass(frozen=True)
 class Outcome:
-    # `works`, `exits`, or `stuck` if the worker runs but takes no more jobs.
+    # `works`, `exits`, `crashes` for CELERY_BUG, or `stuck` if the worker runs but takes no more jobs.
     state: str
     counts: Counts
 
@@ -148,7 +150,7 @@ def outcomes(applications: Applications) -> dict[str, Outcome]:
 
     def state_of(application: Application) -> str:
         if not application.is_running():
-            return "exits"
+            return "crashes" if CELERY_BUG in application.log("worker").read_text() else "exits"
         if works(application):
             return "works"
         application.worker.kill()

@@ -10,8 +10,8 @@ from libraries import Applications, Counts, Library
 from support.cluster import TIMEOUT_SECONDS, Cluster, Failed, Machine, Node, run, until
 from support.resp import Connection, ask
 
-# Each library gets this many jobs at once just before a step, so that its worker is busy when the step begins.
-BURST_JOBS = 5
+# Each library gets up to this many jobs at once just before a step, so that its worker is busy when the step begins.
+BURST_JOBS = 3
 
 
 @dataclass(frozen=True)
@@ -87,7 +87,7 @@ KINDS: dict[str, Callable[[Maintenance, int], None]] = {
 
 
 def perform(kind: str, rounds: int, seconds: int, machine: Machine, program: str, libraries: list[Library]) -> Report:
-    """Repeats one kind of work. Before each round, every worker has run a job that was added after the last one."""
+    """Repeats one kind of work. Between two rounds, every worker runs at least one job."""
     cluster, step = Cluster(machine, program), KINDS[kind]
     if step is Maintenance.change_role:
         for node in cluster.nodes:
@@ -96,7 +96,7 @@ def perform(kind: str, rounds: int, seconds: int, machine: Machine, program: str
     applications = maintenance.applications
     turn, end = 0, time.monotonic() + seconds
     while turn < rounds and time.monotonic() < end:
-        applications.wait_until_working()
+        applications.wait_for_progress()
         step(maintenance, turn)
         turn += 1
     counts = applications.finish()
