@@ -32,5 +32,5 @@ if (($argv[1] ?? '') === 'work') {
     $handlers = new HandlersLocator([Work::class => [fn (Work $work) => note('done', $work->job)]]);
     (new Worker(['redis' => connect()], new MessageBus([new HandleMessageMiddleware($handlers)])))->run();
 } else {
-    produce(connect(...), fn (RedisTransport $transport, string $job) => $transport->send(new Envelope(new Work($job))));
+    produce(connect(...), fn (RedisTransport $queue, string $job) => $queue->send(new Envelope(new Work($job))));
 }
