@@ -449,7 +449,7 @@ fn a_node_that_stops_gives_a_blocked_worker_of_redisson_no_reply() {
         assert_eq!(stage.received(worker, 100), []);
         let stopped = stage.0.nodes[node];
         stage.0.cluster.shut_down(stopped);
-        assert_eq!(stage.received(worker, 200), []);
+        assert_eq!(stage.received(worker, 1100), []);
         // The process exits now, which ends the connection.
         assert!(stage.0.cluster.node(stopped).is_some_and(node::Node::is_drained));
         assert_eq!(stage.0.ask(2, "RPUSH jobs one\r\nLLEN jobs"), ":1 :1");

@@ -122,7 +122,7 @@ mod tests {
         let fails = |replies: &[(u64, bool)]| {
             let mut refusals = ChangeRefusals::default();
             replies.iter().any(|(second, is_explained)| {
-                let request = ("MEMBERS REMOVE 1", "NOREPLICAS");
+                let request = ("MEMBERS REMOVE 1", "NOREPLICAS no leader");
                 refusals.check(second * 1_000_000, 0, request, *is_explained).is_err()
             })
         };
