@@ -76,6 +76,7 @@ fn a_stop_lasts_while_the_node_drains_but_no_longer_than_its_timeout() {
     let json = include_str!("../../cases/exact/stop_beside_a_wiped_member.json");
     assert_eq!(failure(json), None);
     plant(Some(Mutant::DrainsTooLong));
+    let json = include_str!("../../cases/exact/stop_during_elections.json");
     assert_eq!(failure(json).map(|failure| failure.oracle), Some("drain"));
 }
 

@@ -17,6 +17,8 @@ use crate::{
 const SELECT: &str = "SELECT 10";
 /// A session gives up when it has repeated this many requests.
 const REPETITIONS_MAX: usize = 12;
+/// It also gives up this long after its first repetition, because a cluster may never get its majority back.
+const REPEATING_MAX_US: u64 = 30_000_000;
 /// No clock of a run moves this far, so no idempotent ID expires.
 const DURATION_S: u64 = 86_400;
 /// Only a released entry has been idle this long, because its delivery time is 0.
@@ -38,6 +40,7 @@ pub(super) struct Producing {
     node: usize,
     step: Step,
     repetitions: usize,
+    first_repeated_us: Option<u64>,
 }
 
 /// The request whose reply a session waits for.
@@ -64,8 +67,15 @@ impl Producers {
     ) -> (Producing, Vec<String>) {
         self.count += 1;
         let (name, stream) = (format!("p{}", self.count), format!("produced{}", production.stream));
-        let session =
-            Producing { production, name, stream, node, step: Step::Prepare, repetitions: 0 };
+        let session = Producing {
+            production,
+            name,
+            stream,
+            node,
+            step: Step::Prepare,
+            repetitions: 0,
+            first_repeated_us: None,
+        };
         let commands = session.commands();
         (session, commands)
     }
@@ -114,6 +124,10 @@ impl Producers {
             (Step::Take | Step::Release(_) | Step::Claim(_), _) => return Ok(Next::Close),
             (Step::Prepare | Step::Add { .. } | Step::Read(_), _) => {
                 session.repetitions += 1;
+                let first_us = *session.first_repeated_us.get_or_insert(view.now_us);
+                if view.now_us > first_us + REPEATING_MAX_US {
+                    return Ok(Next::Close);
+                }
                 return Ok(session.send_to_next_node(view));
             }
         };

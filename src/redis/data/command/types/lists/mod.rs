@@ -43,7 +43,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { List
         "LMOVE source destination from to" "Move an element and return it; from and to are LEFT or RIGHT"
         ends::lmove::<false>;
     "lmovem" -5 [1 0 1 Take, 2 0 1 Append] "write denyoom" "list"
-        "LMOVEM source destination from to [options]"
+        "LMOVEM source destination from to ..."
         "Move several elements and return them; options: COUNT n or EXACTLY n, then OBO or BULK"
         moving::lmovem::<false>;
     "rpoplpush" 3 [1 0 1 Take, 2 0 1 Append] "write denyoom" "list"
@@ -62,7 +62,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { List
         "BLMOVE source destination from to seconds" "Wait until the source exists, then LMOVE"
         ends::lmove::<true>;
     "blmovem" -6 [1 0 1 Take, 2 0 1 Append] "write denyoom blocking" "list"
-        "BLMOVEM source destination from to seconds ..." "Wait until the source has enough elements, then LMOVEM"
+        "BLMOVEM source dest from to seconds ..." "Wait until the source has enough elements, then LMOVEM"
         moving::lmovem::<true>;
     "brpoplpush" 4 [1 0 1 Take, 2 0 1 Append] "write denyoom blocking" "list"
         "BRPOPLPUSH source destination seconds" "Same as BLMOVE with RIGHT LEFT"

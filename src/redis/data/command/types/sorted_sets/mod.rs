@@ -141,7 +141,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { SortedSet
         "Move members and return them; which is MIN, MAX or BYSCORE min max"
         moving::zmove;
     "bzmove" -5 [1 0 1 Take, 2 0 1 Change] "write denyoom blocking" "sortedset"
-        "BZMOVE source destination MIN|MAX seconds ..." "Wait until the source exists, then ZMOVE"
+        "BZMOVE source dest MIN|MAX seconds ..." "Wait until the source exists, then ZMOVE"
         moving::bzmove;
     "zmovemember" -6 [1 0 1 Take, 2 0 1 Change] "write denyoom" "sortedset"
         "ZMOVEMEMBER from to MEMBERS n member ..." "Move these members and return them; options: NX, XX"
