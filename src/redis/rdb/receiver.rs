@@ -89,6 +89,14 @@ impl Receiver {
         Self { release: self.release.max(self.first_release_with(feature)), ..self }
     }
 
+    /// Returns `known` if only a lower bound is known of this server, and `known` is a release that it may have.
+    #[must_use]
+    pub fn narrowed_to(self, known: Self) -> Self {
+        let may_be =
+            known.is_exact && known.dialect == self.dialect && known.release >= self.release;
+        if may_be && !self.is_exact { known } else { self }
+    }
+
     /// Whether the server is older than Redis 5, and so loads nothing that is written here.
     #[must_use]
     pub const fn is_too_old(self) -> bool {

@@ -42,7 +42,11 @@ impl Handshake {
     /// Returns the server that the snapshot is written for. `of_dumps` is that for a client which is no server.
     pub(super) fn receiver(&self, of_dumps: Receiver) -> Receiver {
         // Redis 7.0 to 7.4 and Valkey 7.2 send the same options, and all load what Redis 7.0 does.
-        self.told.unwrap_or(if self.port == 0 { of_dumps } else { Receiver::REDIS_7_0 })
+        let Some(told) = self.told else {
+            return if self.port == 0 { of_dumps } else { Receiver::REDIS_7_0 };
+        };
+        // Redis does not send its release. A replica most likely has the one that this node has replaced.
+        if self.is_standby { told } else { told.narrowed_to(of_dumps) }
     }
 
     /// Whether the replica is known not to have HPEXPIREAT.
