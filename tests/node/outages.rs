@@ -139,7 +139,8 @@ fn the_pieces_of_a_long_pipeline_belong_together() {
     };
     let long = ["INCR a"; 300].join("\n");
     holds_but_not_with(Mutant::EndsPipelineAtPiece, || code_after(&long, 500) == "-NOREPLICAS");
-    assert_eq!(code_after(&long, 1500), "-LOADING");
+    assert_eq!(code_after(&long, 10_000), "-NOREPLICAS");
+    assert_eq!(code_after(&["GET a"; 300].join("\n"), 500), "-LOADING");
     assert_eq!(code_after("INCR a", 500), "-LOADING");
 }
 

@@ -9,7 +9,7 @@
 //!
 //! RESP does not mark the end of a pipeline. Here it ends when the client has been sent all replies, and has no
 //! unfinished request. A long pipeline is sent in pieces, and the node may answer one piece before the next arrives. So
-//! the input that follows soon after a long piece still belongs to the same pipeline.
+//! the input that follows a long piece still belongs to the same pipeline.
 
 use std::hash::{Hash, Hasher};
 
@@ -22,7 +22,7 @@ use base::{
 
 /// Libraries send a pipeline of fewer bytes than this in one piece. Their smallest write buffers have this size.
 const PIECE_SIZE_MIN: usize = 4096;
-/// The longest pause that is expected between two pieces of a pipeline.
+/// The further pieces of a refused pipeline are expected within this time. Later input is its repetition.
 const PIECE_GAP_MAX: Millis = Millis(1000);
 
 /// What a connection knows of the pipeline that its client is sending. A single request is a pipeline too.
@@ -64,7 +64,9 @@ impl Pipeline {
     #[inline]
     pub(super) fn on_bytes(&mut self, now: Instant, size: usize, is_idle: bool) {
         if is_idle {
-            let goes_on = self.piece_size >= PIECE_SIZE_MIN && now < self.active_at + PIECE_GAP_MAX;
+            let is_repetition =
+                self.state == State::Refused && self.active_at + PIECE_GAP_MAX <= now;
+            let goes_on = self.piece_size >= PIECE_SIZE_MIN && !is_repetition;
             if !goes_on || planted(Mutant::EndsPipelineAtPiece) {
                 self.state = State::Repeatable;
             }
