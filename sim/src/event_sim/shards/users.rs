@@ -368,7 +368,10 @@ impl<'a> UserClient<'a> {
                 vec![(number, true)]
             }
             (Task::Use(number), [Answer::Ok, own, other]) => {
-                if !(*own == Answer::Nil || has_failed(own)) || !begins(other, "NOPERM") {
+                // The rest of a pipeline that has got LOADING is refused before its permissions are checked.
+                let is_denied = begins(other, "NOPERM")
+                    || (begins(own, "LOADING") && begins(other, "LOADING an earlier request"));
+                if !(*own == Answer::Nil || has_failed(own)) || !is_denied {
                     return Err(format!(
                         "u{number} has other rules at n{}: {answers:?}",
                         connection.node
