@@ -293,6 +293,7 @@ mod slow {
 
         writeln!(demo.stdin.take().expect("it is piped"), "freeze {}", ports[0]).expect("it reads");
         output.read_line(&mut String::new()).expect("it answers");
+        // No event shows that the demo stays, so it gets some time in which it could wrongly end.
         std::thread::sleep(Duration::from_millis(200));
         assert!(answers(ports[1]), "the end of the input alone does not end it");
 

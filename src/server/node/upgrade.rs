@@ -24,7 +24,7 @@ pub(crate) fn is_log_too_new_for(member: NodeId, cluster: &Cluster, tables: &Tab
     cluster.protocol_of(member).is_some_and(|protocol| is_log_too_new(protocol, tables))
 }
 
-/// Whether that holds for all shards, as far as this node knows.
+/// Whether all members of all shards have the new commands, as far as this node knows.
 #[inline(never)]
 pub(crate) fn all_are_upgraded(
     cluster: &Cluster,

@@ -17,7 +17,7 @@ use crate::{
 const SELECT: &str = "SELECT 10";
 /// A session gives up when it has repeated this many requests.
 const REPETITIONS_MAX: usize = 12;
-/// It also gives up this long after its first repetition, because a cluster may never get its majority back.
+/// A session also gives up this long after its first repetition, because a cluster may never get its majority back.
 const REPEATING_MAX_US: u64 = 30_000_000;
 /// No clock of a run moves this far, so no idempotent ID expires.
 const DURATION_S: u64 = 86_400;

@@ -71,7 +71,7 @@ pub struct Finished<'a> {
 
 impl Finished<'_> {
     /// Whether a write is queued behind the next `answered` requests, and [`Sessions::refuse_queued`] can't stop it.
-    /// That is so if the router has the batch, because it sends requests to several shards at once.
+    /// A write can't be stopped once the router has the batch, because the router sends to several shards at once.
     pub fn has_unstoppable_write(&self, answered: usize) -> bool {
         let Batch { requests, first, .. } = self.batch;
         let has_later_write = (first + answered..requests.len()).any(|at| requests.may_write(at))
