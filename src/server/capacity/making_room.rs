@@ -27,7 +27,9 @@ impl Capacity {
             // Deleted data that are still being freed make room.
             return;
         }
-        let cost = if cost > 0 && self.evicts_for_writes(databases, settings) { cost } else { 0 };
+        let evicts_for_write =
+            cost > 0 && self.may_evict(databases, settings) && self.has_spilled_all(databases);
+        let cost = if evicts_for_write { cost } else { 0 };
         let lack = Some(self.budget.lack(cost)).filter(|lack| *lack != Lack::default());
         let lack = lack.filter(|_| has_candidates(databases, settings)).unwrap_or_default();
         // Evicting a cold key frees next to nothing, so the target stays above all cold data.
@@ -36,9 +38,9 @@ impl Capacity {
         self.reclaim.update(now, lack, counted(databases), target_min);
     }
 
-    /// Returns the bytes of data that may make way for one large write.
+    /// Returns the bytes of data that may make way for one large write, by being spilled or evicted.
     pub fn evictable_size(&self, databases: Databases<'_>, settings: &Settings) -> u64 {
-        if !self.evicts_for_writes(databases, settings) || settings.policy_in_force().volatile {
+        if !self.may_evict(databases, settings) || settings.policy_in_force().volatile {
             return 0;
         }
         let hot = counted(databases).saturating_sub(cold(databases.strong));
@@ -46,13 +48,15 @@ impl Capacity {
     }
 
     /// Whether keys may be evicted for a large write. They are not while it is other programs that take the memory.
-    /// Where members spill, they are only if this node has spilled all that it can, and still has more than it wants.
-    fn evicts_for_writes(&self, databases: Databases<'_>, settings: &Settings) -> bool {
-        let is_spilling_no_help = self.budget.members.spill_range().largest == 0
-            || self.spilling.is_stuck_with(databases.strong.hot_memory());
-        has_candidates(databases, settings)
-            && self.budget.neighbours.growth_max().is_none()
-            && is_spilling_no_help
+    fn may_evict(&self, databases: Databases<'_>, settings: &Settings) -> bool {
+        has_candidates(databases, settings) && self.budget.neighbours.growth_max().is_none()
+    }
+
+    /// Whether spilling makes no more room: either no member spills, or this node has spilled all that it can and still
+    /// has more hot data than it wants.
+    fn has_spilled_all(&self, databases: Databases<'_>) -> bool {
+        self.budget.members.spill_range().largest == 0
+            || self.spilling.is_stuck_with(databases.strong.hot_memory())
     }
 
     /// Returns the part of the limit of the data that is in memory.

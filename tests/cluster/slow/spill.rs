@@ -144,6 +144,21 @@ fn sighup_raises_max_spill_and_a_size_that_the_disk_lacks_changes_nothing() {
 }
 
 #[test]
+fn a_cache_evicts_for_values_that_are_too_large_to_spill() {
+    let mut nodes =
+        Nodes::start_with(1, &[&FLAGS[..], &["--eviction-policy", "allkeys-lru"]].concat());
+    let mut client = nodes.client(0);
+    let value = "v".repeat(5_000_000);
+    for number in 0..30 {
+        let key = format!("page:{number:02}");
+        client
+            .send(format!("*3\r\n$3\r\nSET\r\n$7\r\n{key}\r\n$5000000\r\n{value}\r\n").as_bytes());
+        assert_eq!(client.line().expect("a reply").as_deref(), Some("+OK\r"));
+    }
+    assert_was_within_limit(nodes.process(0));
+}
+
+#[test]
 fn writes_wait_for_a_snapshot_that_fills_the_file_and_get_no_error() {
     let flags = ["--max-memory", "16mb", "--max-spill", "32mb", "--fsync", "everysec"];
     let nodes = Nodes::start_with(1, &flags);
@@ -371,22 +386,6 @@ mod very_slow {
         assert_eq!(report["already_back"], JOBS / 10 + 1);
         let keys = Vec::from_iter((0..JOBS / 10).map(|number| format!("job:{number}")));
         assert!(client.table(&keys).into_iter().eq((0..JOBS / 10).map(job)));
-        assert_was_within_limit(nodes.process(0));
-    }
-
-    #[test]
-    fn a_cache_evicts_for_values_that_are_too_large_to_spill() {
-        let mut nodes =
-            Nodes::start_with(1, &[&FLAGS[..], &["--eviction-policy", "allkeys-lru"]].concat());
-        let mut client = nodes.client(0);
-        let value = "v".repeat(5_000_000);
-        for number in 0..30 {
-            let key = format!("page:{number:02}");
-            client.send(
-                format!("*3\r\n$3\r\nSET\r\n$7\r\n{key}\r\n$5000000\r\n{value}\r\n").as_bytes(),
-            );
-            assert_eq!(client.line().expect("a reply").as_deref(), Some("+OK\r"));
-        }
         assert_was_within_limit(nodes.process(0));
     }
 }

@@ -3,6 +3,9 @@
 //! Each claims several times its size, for the copies that it will need. Those that don't fit wait in the order of
 //! their arrival. The size of a request with many arguments shows only as it is read, so its claim grows. Half of the
 //! room is kept for the oldest request, which can therefore be completed however many others are half read.
+//!
+//! The free memory can also shrink while a request is read. A request whose claim no longer fits waits again, so that
+//! its last bytes are read only in a turn in which it can run.
 
 use super::state::{Client, InputState};
 use base::{
@@ -114,7 +117,7 @@ impl LargeInputs {
         timing: &Timing,
     ) -> (Admission, Vec<LinkId>) {
         self.drop_finished(table);
-        let mut available = room.available.saturating_sub(self.claims(now, table, timing));
+        let mut available = room.available - self.renew_claims(now, table, room.available, timing);
         let (mut is_oldest, mut is_blocked, mut refused) = (true, false, Vec::new());
         let mut cost_of_write = 0;
         for input in &mut self.queue {
@@ -165,13 +168,19 @@ impl LargeInputs {
         self.queue.append(&mut next);
     }
 
-    /// Returns the claims of the requests that are admitted at their current size. A client that has stopped sending
-    /// loses its claim, and needs a new admission after its next bytes.
-    fn claims(&mut self, now: Instant, table: &Table<Client>, timing: &Timing) -> u64 {
+    /// Returns the claims of the requests that stay admitted at their current size, which add up to at most
+    /// `available`. The others need a new admission. A client that has stopped sending gets it after its next bytes.
+    fn renew_claims(
+        &mut self,
+        now: Instant,
+        table: &Table<Client>,
+        available: u64,
+        timing: &Timing,
+    ) -> u64 {
         let mut claims = 0;
         for input in &mut self.queue {
             let Some(client) = table.get(input.link) else { continue };
-            if is_silent(client, now, timing) {
+            if is_silent(client, now, timing) || claims + claim(client) > available {
                 input.admitted = 0;
             } else if input.admitted >= client.connection.incoming() {
                 claims += claim(client);
