@@ -1,9 +1,7 @@
 //! The registers of a HyperLogLog, for commands that process all of them. Each takes a byte here, so that vector
 //! instructions can compare and count them.
 
-use std::hint::black_box;
-
-use fearless_simd::{Level, dispatch, prelude::*, u8x32, u32x8};
+use fearless_simd::{Level, dispatch, prelude::*, u8x32, u8x64, u32x8};
 
 use super::estimate::{Histogram, REGISTERS};
 
@@ -12,9 +10,10 @@ const BITS: usize = 6;
 const LANES: usize = 32;
 const PACKED_LANES_SIZE: usize = LANES * BITS / 8;
 pub(super) const PACKED_SIZE: usize = REGISTERS * BITS / 8;
-/// The number of counters of a histogram's value. Each counts so few registers that it fits into a byte.
-const COUNTERS: usize = 128;
-const _: () = assert!(REGISTERS / COUNTERS <= u8::MAX as usize);
+/// A histogram reads the registers in rows of two vectors, and has a counter for each place in a row. There are so few
+/// rows that a counter fits into a byte.
+const ROW_LANES: usize = 64;
+const _: () = assert!(REGISTERS / (2 * ROW_LANES) <= u8::MAX as usize);
 
 pub(super) struct Registers([u8; REGISTERS]);
 
@@ -59,27 +58,36 @@ impl Registers {
     /// Counts the registers in one pass for each value. The values lie close together, so that is faster than
     /// incrementing a counter for each register.
     pub(super) fn histogram(&self) -> Histogram {
-        let mut histogram: Histogram = [0; _];
-        dispatch!(Level::new(), _ => {
-            let lowest = self.iter().fold(u8::MAX, u8::min);
-            let highest = self.iter().fold(0, u8::max);
-            for value in lowest..=highest {
-                // If the compiler sees that the value is also an index, it compares words instead of bytes.
-                histogram[usize::from(value)] = self.count(black_box(value));
-            }
-        });
-        histogram
+        dispatch!(Level::new(), simd => self.histogram_with(simd))
     }
 
     #[inline(always)]
-    fn count(&self, value: u8) -> u32 {
-        let mut counters = [0_u8; COUNTERS];
-        for row in self.0.as_chunks::<COUNTERS>().0 {
-            for lane in 0..COUNTERS {
-                counters[lane] = counters[lane].wrapping_add(u8::from(row[lane] == value));
-            }
+    fn histogram_with<S: Simd>(&self, simd: S) -> Histogram {
+        let vectors = self.0.as_chunks::<ROW_LANES>().0;
+
+        // Find the range of the values.
+        let mut lowest = u8x64::splat(simd, u8::MAX);
+        let mut highest = u8x64::splat(simd, 0);
+        for bytes in vectors {
+            let own = u8x64::load_array_ref(simd, bytes);
+            lowest = lowest.min(own);
+            highest = highest.max(own);
         }
-        counters.iter().map(|counter| u32::from(*counter)).sum()
+
+        // Count each value in that range.
+        let mut histogram: Histogram = [0; _];
+        for value in lowest.reduce_min()..=highest.reduce_max() {
+            let mut counters = [u8x64::splat(simd, 0); 2];
+            for row in vectors.as_chunks::<2>().0 {
+                for (counter, bytes) in counters.iter_mut().zip(row) {
+                    let is_equal = u8x64::load_array_ref(simd, bytes).simd_eq(value);
+                    *counter = is_equal.select(*counter + 1, *counter);
+                }
+            }
+            let counts = counters.iter().flat_map(|counter| counter.as_array());
+            histogram[usize::from(value)] = counts.map(|count| u32::from(*count)).sum();
+        }
+        histogram
     }
 
     #[inline(always)]
@@ -153,6 +161,8 @@ mod tests {
         expected[0] = REGISTERS as u32 - 3;
         expected[7] = 2;
         expected[63] = 1;
-        assert_eq!(registers.histogram(), expected);
+        for level in [Level::baseline(), Level::new()] {
+            assert_eq!(dispatch!(level, simd => registers.histogram_with(simd)), expected);
+        }
     }
 }
