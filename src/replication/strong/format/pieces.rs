@@ -6,8 +6,8 @@
 //! ```text
 //!   size of the whole change u32, offset of the piece in it u32, bytes
 //! ```
-//! The pieces of one change are consecutive. Only a change with a string or an element above
-//! `Limits::whole_value_max` is split into pieces.
+//! The pieces of one change are consecutive. A snapshot splits the strings above [`WHOLE_IN_SNAPSHOT_MAX`], and the
+//! elements above about twice that. Other writers split only what exceeds `Limits::whole_value_max`.
 
 use crate::turn::WaitBudget;
 use base::record::{
@@ -18,6 +18,9 @@ use data::store::strong::{Change, LargeChange, SnapshotId, Tables};
 
 /// Maximum bytes of a change that is split into pieces. The changes of one request are limited to this size.
 pub const CHANGE_SIZE_MAX: usize = 5 * STRONG_VALUE_SIZE_MAX;
+/// The longest string that a snapshot writes whole. Several slices wait for the disk or a link at a time, and each is
+/// copied on its way. With larger values in them, they would take more than the margin of a small process.
+const WHOLE_IN_SNAPSHOT_MAX: usize = 256 * 1024;
 /// Minimum bytes of a piece other than the last one, so that the header is a small share of it.
 const PIECE_SIZE_MIN: usize = 64;
 /// The factor by which the buffer of a change grows while its pieces arrive.
@@ -142,10 +145,11 @@ pub(crate) struct Slices {
 }
 
 impl Slices {
-    /// Wraps a snapshot that has just been started. Changes that are large by the limit `value_size_max` are split into
-    /// pieces.
+    /// Wraps a snapshot that has just been started. Changes that are large by the limit `value_size_max`, or by
+    /// [`WHOLE_IN_SNAPSHOT_MAX`] if that is lower, are split into pieces.
     pub(crate) fn new(snapshot: SnapshotId, value_size_max: usize, tables: &mut Tables) -> Self {
-        tables.old_values.snapshot(snapshot).set_large_changes_aside(value_size_max);
+        let whole_max = value_size_max.min(WHOLE_IN_SNAPSHOT_MAX);
+        tables.old_values.snapshot(snapshot).set_large_changes_aside(whole_max);
         Self { snapshot: Some(snapshot), is_read: false, large: None }
     }
 
@@ -205,7 +209,10 @@ impl Slices {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::record::{Db, Record, Version};
+    use base::{
+        limits::Limits,
+        record::{Db, Record, Version},
+    };
     use data::store::{
         sequence::Edit,
         strong::{Base, Kind, StrongDb},
@@ -272,6 +279,22 @@ mod tests {
             assert!(joiner.is_empty());
             assert_eq!((loaded.digest(), loaded.skipped), (expected, 0), "{overwritten_at}");
         }
+    }
+
+    #[test]
+    fn a_value_of_a_megabyte_makes_no_large_slice_under_the_default_limits() {
+        let Limits { whole_value_max, checkpoint_slice, .. } = Limits::DEFAULT;
+        let mut tables = Tables::new(4, 1);
+        tables.apply_at(Change::Put { db: DB, record: put(b"k", &bytes(1 << 20), 1) }, None);
+        let mut slices = Slices::new(tables.begin_snapshot(), whole_value_max, &mut tables);
+        let mut written = 0;
+        while !slices.is_done() {
+            let mut slice = Vec::new();
+            slices.write(&mut tables, checkpoint_slice, &mut slice);
+            assert!(slice.len() < 2 * checkpoint_slice, "{} bytes", slice.len());
+            written += slice.len();
+        }
+        assert!(written > 1 << 20);
     }
 
     #[test]
