@@ -62,7 +62,7 @@ mod turn;
 mod upgrade;
 
 pub use crate::{
-    allowance::Allowance,
+    allowance::{Allowance, cost_of_request},
     client::{
         follower::FollowerReads,
         forwarding::Routed,

@@ -11,6 +11,7 @@ use base::{
     time::{Instant, Millis},
 };
 use strong::Allowance;
+pub use strong::cost_of_request;
 
 pub use crate::report::MemoryReport;
 use crate::{members::MemberMemory, neighbours::Neighbours, reclaim::Lack};
@@ -81,11 +82,6 @@ pub struct Shares {
     pub outbox_max: Option<usize>,
     /// Whether large writes wait for a snapshot, so that the rest of its share is left for small ones.
     pub holds_large_writes: bool,
-}
-
-/// Returns the most memory that a write of `size` bytes needs: for the input, the request, the entry and the data.
-pub const fn cost_of_request(size: u64) -> u64 {
-    size * 9 / 2
 }
 
 /// The memory for large requests, in bytes.
@@ -356,21 +352,28 @@ impl Budget {
             received: shares::FORWARDED.of(self.unused() + demand.receiving),
             window: window.max(shares::WINDOW_MIN.of(room)),
             read_work_max: demand.small_reply_max.map(|least| least.max(free_for_reads)),
+            copies_max: self.copies_max() as usize,
             holds_writes: saved > saved_max,
             holds_attempts: self.ledger.replies + demand.unsent_replies > queue_max,
         };
 
-        // A request keeps what its admission has set aside, although its freed input may still be resident (P2). Every
-        // member stores the changes of a request, so the smallest room limits its work.
-        let admitted = self.set_aside_for_requests().min(self.unused());
+        // Every member stores the changes of a request, so the smallest room limits its work.
         let work_min = WORK_MIN.min(shares::ROOM_MIN.of(self.limit));
-        let work_max = free.max(admitted).min(self.smallest_room()).max(work_min);
+        let work_max = free.min(self.smallest_room()).max(work_min);
         Shares {
             allowance,
             work_max: Some(work_max as usize),
             outbox_max: Some(shares::BUFFERS.of(room) as usize),
             holds_large_writes: saved > saved_before_large_writes,
         }
+    }
+
+    /// Returns the most that the copies of an admitted request may take (P2): what the ledger leaves of the room and of
+    /// half of the margin. Memory that has become resident recently does not count, because the copies will reuse it.
+    fn copies_max(&self) -> u64 {
+        let of_margin = self.report().margin() / 2;
+        let buffers = self.ledger.total() - self.ledger.data;
+        (self.room() + of_margin).saturating_sub(buffers).min(self.smallest_room() + of_margin)
     }
 
     /// Returns the bytes that the requests in progress may still need, besides those that they hold.
@@ -613,14 +616,17 @@ mod tests {
     }
 
     #[test]
-    fn an_admitted_request_keeps_its_memory_while_freed_pages_are_resident() {
-        let work_mib = |requests: u64| {
-            let budget = &mut budget(128, 45);
-            budget.ledger.requests = requests * MIB;
-            measure(budget, 0..1, 102);
-            budget.shares(Demand::default()).work_max.map(|size| size as u64 / MIB)
+    fn an_admitted_request_may_take_freed_pages_and_half_of_the_margin() {
+        let work_mib = |size_mib: u64, clients_mib: u64| {
+            let budget = &mut budget(128, 65);
+            budget.ledger.clients = clients_mib * MIB;
+            measure(budget, 0..1, 108 + clients_mib);
+            let Shares { allowance, work_max, .. } = budget.shares(Demand::default());
+            let free = work_max.expect("there is a limit");
+            allowance.work_max_for((size_mib * MIB) as usize, free) as u64 / MIB
         };
-        assert_eq!([0, 6, 20].map(work_mib), [10, 21, 15].map(Some));
+        assert_eq!([0, 4, 20].map(|size| work_mib(size, 0)), [4, 14, 23]);
+        assert_eq!(work_mib(4, 20), 3, "what the ledger holds is not available");
     }
 
     #[test]

@@ -308,7 +308,9 @@ impl Runner<'_> {
         // - `propagates` says whether edits of collections are also logged as commands, for Redis replicas.
         //
         // `path.options` adds the limits that depend on where the replies go, and keeps the other options of the turn.
-        let turn_options = turn.options(mode);
+        let mut turn_options = turn.options(mode);
+        turn_options.limits.work_size_max =
+            self.log.allowance.work_max_for(requests.size(), turn.limits.work_size_max);
         let version_before = turn.tables.version();
         let replies_size_max = turn.replies_size_max(&self.log.limits);
         let is_relayed = matches!(path, ReplyPath::Origin { .. });
