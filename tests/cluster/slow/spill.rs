@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    ops::Range,
     os::unix::fs::FileExt as _,
     path::Path,
     process::Command,
@@ -47,6 +48,17 @@ fn send_each(client: &mut Client, request: &str, count: usize) {
     };
     for reply in client.pipeline(&Vec::from_iter((0..count).map(line))) {
         assert!(reply.len() < 20, "{request}: {reply}");
+    }
+}
+
+/// Stores a value of `size` bytes for each number. All writes must succeed.
+fn set_pages(client: &mut Client, numbers: Range<usize>, size: usize) {
+    let value = "v".repeat(size);
+    for number in numbers {
+        let request =
+            format!("*3\r\n$3\r\nSET\r\n$8\r\npage:{number:03}\r\n${size}\r\n{value}\r\n");
+        client.send(request.as_bytes());
+        assert_eq!(client.line().expect("a reply").as_deref(), Some("+OK\r"));
     }
 }
 
@@ -147,14 +159,7 @@ fn sighup_raises_max_spill_and_a_size_that_the_disk_lacks_changes_nothing() {
 fn a_cache_evicts_for_values_that_are_too_large_to_spill() {
     let mut nodes =
         Nodes::start_with(1, &[&FLAGS[..], &["--eviction-policy", "allkeys-lru"]].concat());
-    let mut client = nodes.client(0);
-    let value = "v".repeat(5_000_000);
-    for number in 0..30 {
-        let key = format!("page:{number:02}");
-        client
-            .send(format!("*3\r\n$3\r\nSET\r\n$7\r\n{key}\r\n$5000000\r\n{value}\r\n").as_bytes());
-        assert_eq!(client.line().expect("a reply").as_deref(), Some("+OK\r"));
-    }
+    set_pages(&mut nodes.client(0), 0..30, 5_000_000);
     assert_was_within_limit(nodes.process(0));
 }
 
@@ -387,5 +392,20 @@ mod very_slow {
         let keys = Vec::from_iter((0..JOBS / 10).map(|number| format!("job:{number}")));
         assert!(client.table(&keys).into_iter().eq((0..JOBS / 10).map(job)));
         assert_was_within_limit(nodes.process(0));
+    }
+
+    #[test]
+    fn a_full_cache_takes_large_writes_at_all_nodes_at_once() {
+        let flags = ["--max-process-memory", "128mb", "--eviction-policy", "allkeys-lru"];
+        let mut nodes = Nodes::start_with(3, &flags);
+        nodes.ports.iter().copied().for_each(wait_for_strong);
+        thread::scope(|scope| {
+            for writer in 0..6 {
+                let mut client = nodes.client(writer % 3);
+                let numbers = 100 * writer..100 * (writer + 1);
+                scope.spawn(move || set_pages(&mut client, numbers, 1_000_000));
+            }
+        });
+        (0..3).for_each(|node| assert_was_within_limit(nodes.process(node)));
     }
 }
