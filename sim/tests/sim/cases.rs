@@ -51,6 +51,15 @@ fn two_changes_of_the_acl_file_may_be_committed_together() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// The link to the preferred member breaks just before the leader hands over to it. That member's clients are served
+/// only once the third member leads.
+#[test]
+fn a_transfer_over_a_broken_link_does_not_delay_the_next_one() {
+    let case = Case::from_json(include_str!("../../cases/exact/link_breaks_before_transfer.json"))
+        .expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 #[test]
 fn a_removed_node_of_the_last_release_stops() {
     let case = Case::from_json(include_str!("../../cases/exact/old_release_is_removed.json"))

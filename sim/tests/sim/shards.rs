@@ -87,6 +87,11 @@ fn a_standby_whose_source_is_wiped_learns_that_the_other_one_was_promoted() {
 }
 
 #[test]
+fn a_standby_can_discard_its_copy_for_a_wiped_source_that_was_promoted() {
+    assert_eq!(failure(include_str!("../../cases/exact/wiped_source_is_promoted.json")), None);
+}
+
+#[test]
 fn elections_do_not_extend_a_stop() {
     assert_eq!(failure(include_str!("../../cases/exact/stop_during_elections.json")), None);
 }

@@ -121,8 +121,8 @@ pub(crate) struct Leader {
     heartbeat_for_all_by: Unhashed<Instant>,
     /// The time of the next broadcast, if some follower has missed something. See [`BROADCAST_DELAY`].
     broadcast_at: Option<Unhashed<Instant>>,
-    /// No leadership transfer starts before this time, because the last one has failed.
-    transfer_backoff_until: Unhashed<Instant>,
+    /// The successor of the last transfer that has failed, and the time before which no other transfer starts.
+    transfer_backoff: Unhashed<Option<(NodeId, Instant)>>,
 }
 
 /// A follower's request for a read index, which the leader has not answered yet.
@@ -197,7 +197,7 @@ impl Leader {
             heartbeat_at: Unhashed(now + Lease::heartbeat_interval(local)),
             heartbeat_for_all_by: Unhashed(now + local.config.heartbeat),
             broadcast_at: None,
-            transfer_backoff_until: Unhashed(now),
+            transfer_backoff: Unhashed(None),
         }
     }
 
@@ -854,7 +854,9 @@ impl Leader {
     /// Starts a transfer to the voter `to`, unless one is in progress. Returns false if that voter can't lead, or if a
     /// transfer has failed recently.
     pub(crate) fn begin_transfer(&mut self, now: Instant, local: &Local, to: NodeId) -> bool {
-        let is_possible = self.transfer_backoff_until.0 <= now
+        // A broken link to the last successor explains that failure, so another member need not wait.
+        let must_wait = |(failed, until)| now < until && local.connected.contains(failed);
+        let is_possible = !self.transfer_backoff.0.is_some_and(must_wait)
             && self.peer(to).is_some_and(|peer| can_lead(now, local, peer));
         if is_possible && self.transfer.is_none() {
             let deadline = Unhashed(now + local.config.election_timeout);
@@ -868,9 +870,8 @@ impl Leader {
         // Abandon a transfer that takes too long. No new writes start during a transfer, so pause for four election
         // timeouts before the next attempt.
         let timeout = local.config.election_timeout;
-        if self.transfer.is_some_and(|transfer| transfer.deadline.0 <= now) {
-            self.transfer = None;
-            self.transfer_backoff_until = Unhashed(now + Millis(4 * timeout.0));
+        if let Some(failed) = self.transfer.take_if(|transfer| transfer.deadline.0 <= now) {
+            self.transfer_backoff = Unhashed(Some((failed.to, now + Millis(4 * timeout.0))));
         }
 
         // A leader starts a transfer by itself if it is unfit to lead, for example because it is shutting down, or if

@@ -186,12 +186,24 @@ impl Chain<'_> {
                 return Err(wrong(&format!("advice does not say that it discards writes: {text}")));
             }
             ("demote", &[cluster, source]) => self.demote(cluster, source)?,
+            // The source has lost its data, and has since been promoted. So the operator takes the second choice.
+            ("promote", _) if let Some(source) = self.latest_as_foreign_source(text) => {
+                self.demote(cluster, source)?;
+            }
             // That would give up the writes of the latest cluster. The run fails if the advice stays.
             ("promote", _) if self.latest.is_some_and(|latest| latest != cluster) => {}
             ("promote", named) => self.promote(*named.first().unwrap_or(&cluster), &words)?,
             _ => return Err(wrong(&format!("the operator can't follow this advice: {text}"))),
         }
         Ok(texts)
+    }
+
+    /// Returns the latest cluster, if a standby's problem says that this is its source and has other data, and offers
+    /// to discard the copy.
+    fn latest_as_foreign_source(&self, problem: &str) -> Option<usize> {
+        let (before, advice) = problem.split_once(" is not the cluster that was copied")?;
+        let source = self.regions.cluster_at(before.rsplit(' ').next()?)?;
+        (self.latest == Some(source) && advice.contains("`quorate demote`")).then_some(source)
     }
 
     /// Waits until at most one cluster is open that was not detached. All must be able to reach each other.
