@@ -60,6 +60,14 @@ fn a_transfer_over_a_broken_link_does_not_delay_the_next_one() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// The member that is to stay loses power just after it has proposed the joint configuration.
+#[test]
+fn the_status_advises_a_rescue_if_a_pair_is_stuck_in_a_removal() {
+    let case = Case::from_json(include_str!("../../cases/exact/pair_is_stuck_in_a_removal.json"))
+        .expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 #[test]
 fn a_removed_node_of_the_last_release_stops() {
     let case = Case::from_json(include_str!("../../cases/exact/old_release_is_removed.json"))

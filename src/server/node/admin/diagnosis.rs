@@ -542,19 +542,23 @@ fn leader_problem(node: &Node, now: Now) -> Option<Advice> {
     let is_late = node.monitoring.is_leader_overdue(now.mono, &node.setup.timing)
         || (node.monitoring.stats.leaderless_since.is_some() && !is_founded && !starts_at_once)
         || cannot_commit;
-    if !is_late || !node.cluster.votes() || !node.peers.have_quorum() {
+    let down = unreached(node);
+    let is_stopped_by_change = down.is_empty() && lacks_quorum_of_change(node);
+    // A pair has no majority while one of its members recovers. That ends by itself (L11), unless a change has begun.
+    let is_changing = node.raft().configuration().epoch > node.configuration().epoch;
+    let is_problem = (is_late && node.peers.have_quorum()) || (is_changing && is_stopped_by_change);
+    if !is_problem || !node.cluster.votes() {
         return None;
     }
     let weaker = for_weaker_keys(node, ", except in the weaker databases");
     let because = |why: &str| Advice::new(format!("requests are refused here{weaker}: {why}"));
-    let down = unreached(node);
     let needs_all = node.raft().promise().data_loss.awaits_election() && !down.is_empty();
     Some(match leader {
         None if needs_all => {
             let advice = because("the first election after their recovery needs all members");
             offer_rescue(node, advice.advise(Remedy::Start(down)))
         }
-        None if down.is_empty() && lacks_quorum_of_change(node) => {
+        None if is_stopped_by_change => {
             let lost = select(node, |peer| !peer.votes_in_reach());
             because(&format!(
                 "a change of members has begun, and too few of the new members vote, because {lost} may have lost \
