@@ -68,6 +68,15 @@ fn the_status_advises_a_rescue_if_a_pair_is_stuck_in_a_removal() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// The data are far above their limit, and the quorum database has few keys. Repeated deletions of those would fill
+/// the narrow links, so that no leader stays.
+#[test]
+fn a_key_is_not_evicted_again_while_its_deletion_waits_for_a_majority() {
+    let case = Case::from_json(include_str!("../../cases/exact/eviction_on_narrow_links.json"))
+        .expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 #[test]
 fn a_removed_node_of_the_last_release_stops() {
     let case = Case::from_json(include_str!("../../cases/exact/old_release_is_removed.json"))

@@ -7,6 +7,8 @@
 //! A key that has an expiry in an outdated replica may have none by now. So the quorum database asks a majority first,
 //! and in the eventual database a volatile policy waits until this node has caught up.
 
+use std::collections::BTreeSet;
+
 use crate::{
     memory::{counted, excess},
     usage::Usage,
@@ -53,6 +55,8 @@ pub struct Eviction {
     pub current: Votes,
     /// Bytes of the quorum database whose eviction waits for a majority.
     pending: u64,
+    /// The hashes of those keys. They are still in the database, and must not be chosen again meanwhile.
+    pending_keys: BTreeSet<u64>,
     /// Bytes that counted against the limit after the last turn.
     counted: u64,
     /// The limit of the data in the last turn, or 0 for none.
@@ -150,13 +154,15 @@ impl Eviction {
 
     /// Records that the eviction of a key of the quorum database waits for a majority. Returns where to send the
     /// answer.
-    pub fn expect_answer(&mut self, size: u32, settings: &Settings) -> ReplyTo {
+    pub fn expect_answer(&mut self, key_hash: u64, size: u32, settings: &Settings) -> ReplyTo {
         self.pending += u64::from(size);
-        ReplyTo::Eviction { size, volatile: settings.policy_in_force().volatile }
+        self.pending_keys.insert(key_hash);
+        ReplyTo::Eviction { key_hash, size, volatile: settings.policy_in_force().volatile }
     }
 
-    pub fn on_answer(&mut self, now: Now, size: u32, answer: &Answer<'_>) {
+    pub fn on_answer(&mut self, now: Now, key_hash: u64, size: u32, answer: &Answer<'_>) {
         self.pending -= u64::from(size);
+        self.pending_keys.remove(&key_hash);
         self.evicted += u64::from(*answer == Answer::Integer(1));
         let failed = matches!(answer, Answer::Error(_));
         self.due_at = Some(if failed { now.mono + PAUSE } else { now.mono });
@@ -173,12 +179,16 @@ impl Eviction {
             _ => cache.moving.is_some_and(|slots| slots.contains(&slot)),
         };
         let is_ours = self.may_evict(db, cache) && !moves;
-        let Self { table, strong_db, page, tables, sample, victims, looks, .. } = self;
+        let Self { table, strong_db, page, tables, sample, victims, looks, pending_keys, .. } =
+            self;
         *looks -= 1;
         let look = |header: KeyHeader<'_>| {
             *looks = looks.saturating_sub(1);
+            let is_pending = db == Db::QUORUM
+                && pending_keys.contains(&cache.databases.strong.keys.hash(header.key()));
             // Outside the strong databases an expired value can't be deleted; a sweep frees it.
             if (db == Db::STRONG || header.is_visible(now.wall_ms))
+                && !is_pending
                 && let Some(worth) = worth(&header, cache)
             {
                 sample.push(Candidate {

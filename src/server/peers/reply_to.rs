@@ -9,9 +9,9 @@ use strong::Ticket;
 pub enum ReplyTo {
     /// A client of this node. `ticket` is the position among its replies.
     Client { link: LinkId, ticket: Ticket },
-    /// An eviction that frees `size` bytes in the quorum database. If `volatile`, it deletes only a value with an
-    /// expiry.
-    Eviction { size: u32, volatile: bool },
+    /// The eviction of the key with this hash, which frees `size` bytes in the quorum database. If `volatile`, it
+    /// deletes only a value with an expiry.
+    Eviction { key_hash: u64, size: u32, volatile: bool },
     /// A task that this node hosts for another shard. Its write must not be assigned a version at or after
     /// `until`.
     ServedPart { part: u32, index: u16, until: Instant },

@@ -401,7 +401,8 @@ impl Node {
                     self.with_strong(now, |it, turn| it.writer(turn).evict(strong_db, &key))
                 }
                 Db::QUORUM => {
-                    let origin = self.capacity.eviction.expect_answer(size, settings);
+                    let key_hash = self.tables.keys.hash(&key);
+                    let origin = self.capacity.eviction.expect_answer(key_hash, size, settings);
                     let delete = Op::new(&key, op::Action::Delete);
                     self.with_quorum(|quorum, replica, log| {
                         quorum.submit(now, replica, log, origin, &delete)

@@ -133,7 +133,9 @@ impl Node {
     /// Delivers the result of an operation to its recipient.
     pub(crate) fn deliver_answer(&mut self, now: Now, origin: ReplyTo, answer: Answer<'static>) {
         match origin {
-            ReplyTo::Eviction { size, .. } => self.capacity.eviction.on_answer(now, size, &answer),
+            ReplyTo::Eviction { key_hash, size, .. } => {
+                self.capacity.eviction.on_answer(now, key_hash, size, &answer);
+            }
             ReplyTo::Client { link, ticket } => {
                 let absence =
                     self.clients.table.end_wait(now, (link, ticket), &mut self.monitoring.stats);
