@@ -257,7 +257,33 @@ fn a_node_that_serves_again_closes_those_that_take_it_for_a_replica_at_its_share
 }
 
 mod slow {
+    use std::collections::BTreeSet;
+
     use super::*;
+
+    #[test]
+    fn a_pipeline_that_is_written_in_pieces_is_answered_whole_whenever_it_begins() {
+        let replies = |first_ms: u64, gap_ms: u64| {
+            let mut three = start();
+            let producer = client(&mut three, 0, "PING");
+            transfer(&mut three);
+            three.cluster.advance(Millis(first_ms));
+            three.cluster.send(producer, b"ECHO first\r\n");
+            three.cluster.advance(Millis(gap_ms));
+            three.cluster.send(producer, b"ECHO second\r\n");
+            let replies = three.heard(producer, 300);
+            assert!(three.cluster.is_closed(producer));
+            replies
+        };
+        let outcomes = |gap_ms: u64| {
+            let around_close = (DELAY_MS - 250..DELAY_MS - 150).step_by(2);
+            Vec::from_iter(BTreeSet::from_iter(
+                around_close.map(|first_ms| replies(first_ms, gap_ms)),
+            ))
+        };
+        assert_eq!(outcomes(3), ["", "first second"]);
+        assert_eq!(outcomes(20), ["", "first", "first second"], "these are two pipelines");
+    }
 
     #[test]
     fn every_request_that_ran_is_answered_whenever_the_transfer_begins() {

@@ -19,6 +19,11 @@ use strong::{Engine, Unblock};
 
 /// How long a client may take to complete the request, pipeline or transaction that it has begun.
 const COMPLETION_MAX: Millis = Millis(1000);
+/// A client that has sent nothing for this long is between two pipelines. Some libraries write each request of a
+/// pipeline separately, and don't repeat a pipeline that has been answered in part.
+const QUIET: Millis = Millis(5);
+/// How long the node waits for a client to be quiet, since a busy one never is.
+const QUIET_WAIT_MAX: Millis = Millis(50);
 /// How long a node that serves again waits for the clients of its shared port to ask for its role. A monitor that
 /// polls keeps its connection that way.
 const RECHECK: Millis = Millis(1000);
@@ -79,6 +84,8 @@ pub struct Roles {
     has_new_outdated: bool,
     /// Set while the outdated clients get no more jobs, and are not closed yet.
     wind_down: Option<WindDown>,
+    /// Set from the moment at which the outdated clients may be shut, until all of them are.
+    quiet_wait: Option<QuietWait>,
     /// The clients that accept no more requests, and wait for their last replies.
     shut: BTreeSet<LinkId>,
 }
@@ -94,6 +101,14 @@ struct Demotion {
     until: Instant,
     /// The ID of the last client that a Sentinel may have sent here as to the master.
     last_client: Option<u64>,
+}
+
+/// The wait for a pause in the requests of the outdated clients.
+#[derive(Clone, Copy, Debug)]
+struct QuietWait {
+    ends_at: Instant,
+    /// When the clients are checked again. `None` once the wait has ended.
+    check_at: Option<Instant>,
 }
 
 /// The clients of one port that take this node for a replica.
@@ -158,7 +173,10 @@ impl Roles {
 
     #[inline]
     pub fn is_closing(&self) -> bool {
-        !self.outdated.is_empty() || !self.shut.is_empty() || self.wind_down.is_some()
+        !self.outdated.is_empty()
+            || !self.shut.is_empty()
+            || self.wind_down.is_some()
+            || self.quiet_wait.is_some()
     }
 
     /// Reports the established leader. `sentinel` has this node's ports if one of them is a sentinel port, so that
@@ -253,9 +271,15 @@ impl Roles {
 
         // Shut each client when it has completed what it has begun, or has had enough time for that.
         let (mut endings, before) = (Vec::new(), self.shut.len());
+        let ends_at = self.quiet_wait.map_or(now.mono + QUIET_WAIT_MAX, |wait| wait.ends_at);
+        let awaits_quiet = now.mono < ends_at;
         self.outdated.retain(|&link, until| {
-            let Some(Client { connection, jobs, .. }) = table.get(link) else { return false };
-            if !jobs.is_held && !is_between_requests(connection) && now.mono < *until {
+            let Some(Client { connection, jobs, client_info, .. }) = table.get(link) else {
+                return false;
+            };
+            let may_send_more = awaits_quiet && now.mono < client_info.heard + QUIET;
+            let is_in_progress = may_send_more || !is_between_requests(connection);
+            if !jobs.is_held && is_in_progress && now.mono < *until {
                 return true;
             }
             // A client would take any later reply for that of its blocking command.
@@ -272,6 +296,8 @@ impl Roles {
             self.shut.insert(link);
             false
         });
+        let check_at = awaits_quiet.then(|| now.mono + QUIET);
+        self.quiet_wait = (!self.outdated.is_empty()).then_some(QuietWait { ends_at, check_at });
         if let clients @ 1.. = self.shut.len() - before {
             tracing::info!(clients, "clients closed: this node's role has changed");
         }
@@ -296,7 +322,10 @@ impl Roles {
         due.rare(self.demoted.map(|demotion| demotion.until));
         match self.wind_down {
             Some(wind_down) => due.maybe(Some(wind_down.next_timer())),
-            None => due.rare(self.outdated.values().min().copied()),
+            None => {
+                due.rare(self.outdated.values().min().copied());
+                due.rare(self.quiet_wait.and_then(|wait| wait.check_at));
+            }
         }
     }
 
