@@ -109,6 +109,8 @@ const COMPARE_MS: u64 = 100;
 /// A workload that is still running this long after its last step counts as hung. The time that a backup needs to ask
 /// every node is added.
 const HANG_MS: u64 = 60_000;
+/// So is the time of this many messages, because a session sends a dozen requests in turn, each on a new connection.
+const SESSION_MESSAGES_MAX: u64 = 100;
 /// Maximum number of events in a row without simulated time advancing.
 const SPIN_MAX: u64 = 1_000_000;
 
@@ -388,7 +390,9 @@ impl<'c> World<'c> {
     fn run_workload(&mut self) -> Result<u64, Failure> {
         let (quiet_at_ms, config) = (self.case.quiet_at_ms(), &self.case.config);
         // A backup asks one node after another, and each may wait for a leader first.
-        let until_ms = quiet_at_ms + HANG_MS + config.nodes as u64 * config.timeout_ms();
+        let backup_ms = config.nodes as u64 * config.timeout_ms();
+        let until_ms =
+            quiet_at_ms + HANG_MS + backup_ms + SESSION_MESSAGES_MAX * config.slowest_ms();
         while !(self.faults_on == 0
             && self.net.now_us / 1000 >= quiet_at_ms
             && self.sessions.are_done()
