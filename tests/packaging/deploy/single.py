@@ -303,7 +303,8 @@ def s3_over_https(host: Host) -> None:
     wait("MinIO serves", lambda: subprocess.run(probe).returncode == 0)
     line = "--trust-network --archive s3://bucket/archive"
     variables = {"AWS_ACCESS_KEY_ID": "the-user", "AWS_SECRET_ACCESS_KEY": "the-password"}
-    host.start(line, AWS_ENDPOINT_URL=f"https://{address}", **variables)
+    # An empty node does not serve until it has read its archive.
+    host.create(line, AWS_ENDPOINT_URL=f"https://{address}", **variables)
     wait("the node distrusts the server", lambda: "UnknownIssuer" in host.log())
     host.stop()
     host.new_volume()
