@@ -303,10 +303,10 @@ def s3_over_https(host: Host) -> None:
     wait("MinIO serves", lambda: subprocess.run(probe).returncode == 0)
     line = "--trust-network --archive s3://bucket/archive"
     variables = {"AWS_ACCESS_KEY_ID": "the-user", "AWS_SECRET_ACCESS_KEY": "the-password"}
-    # An empty node does not serve until it has read its archive.
+    # An empty node does not serve until it has read its archive, and a signal ends that wait at once.
     host.create(line, AWS_ENDPOINT_URL=f"https://{address}", **variables)
     wait("the node distrusts the server", lambda: "UnknownIssuer" in host.log())
-    host.stop()
+    assert host.container.end(signal.SIGTERM) == 128 + signal.SIGTERM
     host.new_volume()
     authorities = host.file(bundle, (home / "ca.crt").read_text(), mode=0o644)
     host.start(line, authorities, AWS_ENDPOINT_URL=f"https://{address}", **variables)
