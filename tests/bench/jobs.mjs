@@ -1,6 +1,7 @@
 // The BullMQ side of `jobs` and `network`. Each line of input is an order, and gets a line of numbers:
 //   add HOST PORT SECONDS           adds jobs one by one, from many callers, for so long; gives a count and seconds
 //   complete HOST PORT COUNT        lets a worker complete so many; gives the same
+//   add-waitaof ...                 adds, and each caller confirms that with WAITAOF on a connection of its own
 //   add-postgres, complete-postgres the same two, with PostgreSQL as the backend
 //   run HOST PORT SECONDS CALLERS   each caller adds a job and awaits its completion; gives milliseconds for each job
 //   run-waitaof ...                 the same, and each caller confirms with WAITAOF that its job was added
@@ -18,21 +19,41 @@ const DATA = { to: 'ann@example.com', subject: 'Your order', order: 123456, text
 /** @typedef {{ host: string, port: number }} Address */
 /** @typedef {[count: number, seconds: number]} Done */
 
+/**
+ * Calls `addOne` from all callers, again and again.
+ * @type {(seconds: number, addOne: (caller: number) => Promise<unknown>) => Promise<Done>}
+ */
+async function repeat(seconds, addOne) {
+  const began = performance.now();
+  let count = 0;
+  const call = async (/** @type {unknown} */ _, /** @type {number} */ caller) => {
+    for (; performance.now() < began + seconds * 1000; count++) await addOne(caller);
+  };
+  await Promise.all(Array.from({ length: CONCURRENCY }, call));
+  return [count, (performance.now() - began) / 1000];
+}
+
 /** @type {(connection: Address, seconds: number, backend?: typeof createPostgresBackend) => Promise<Done>} */
 async function add(connection, seconds, backend) {
   const queue = new Queue('bench', { connection }, backend);
   await queue.waitUntilReady();
-  const began = performance.now();
-  let count = 0;
-  const caller = async () => {
-    for (; performance.now() < began + seconds * 1000; count++) {
-      await queue.add('mail', DATA, { removeOnComplete: true });
-    }
-  };
-  await Promise.all(Array.from({ length: CONCURRENCY }, caller));
-  const took = performance.now() - began;
+  const done = await repeat(seconds, () => queue.add('mail', DATA, { removeOnComplete: true }));
   await queue.close();
-  return [count, took / 1000];
+  return done;
+}
+
+/** @type {(connection: Address, seconds: number) => Promise<Done>} */
+async function addAndWait(connection, seconds) {
+  const links = Array.from({ length: CONCURRENCY }, () => new Redis(connection));
+  const queues = links.map((link) => new Queue('bench', { connection: link }));
+  await Promise.all(queues.map((queue) => queue.waitUntilReady()));
+  const done = await repeat(seconds, async (caller) => {
+    await queues[caller].add('mail', DATA, { removeOnComplete: true });
+    await waitAof(links[caller], caller === 0 ? 1 : 0);
+  });
+  await Promise.all(queues.map((queue) => queue.close()));
+  links.forEach((link) => link.disconnect());
+  return done;
 }
 
 /** @type {(connection: Address, count: number, backend?: typeof createPostgresBackend) => Promise<Done>} */
@@ -105,6 +126,7 @@ async function run(connection, seconds, callers, waits) {
 /** @type {Record<string, (connection: Address, amount: number, callers: number) => Promise<number[]>>} */
 const ORDERS = {
   add: (connection, seconds) => add(connection, seconds),
+  'add-waitaof': addAndWait,
   complete: (connection, count) => complete(connection, count),
   'add-postgres': (address, seconds) => add({ ...address, ...POSTGRES }, seconds, createPostgresBackend),
   'complete-postgres': (address, count) => complete({ ...address, ...POSTGRES }, count, createPostgresBackend),

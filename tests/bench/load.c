@@ -1,5 +1,5 @@
-// The client of `network` and `unpipelined`. It speaks RESP and gRPC, so that all servers face a client of the same
-// weight.
+// The client of `network` and `unpipelined`. It speaks RESP, gRPC and PostgreSQL's protocol, so that all servers face a
+// client of the same weight.
 //
 //     load REQUEST ADDRESS PORT,... CLIENTS SECONDS [KEYS [RATE]]
 //         prints the latency of each request in milliseconds, one a line
@@ -37,30 +37,34 @@ enum { CLIENTS_MAX = 1000, BUFFER_BYTES = 4096, SAMPLES_MAX = 1 << 26, PORTS_MAX
 
 static const struct request {
     const char *name;
-    // The request in RESP or as a protocol buffer, with KEY in the place of the key.
+    enum { RESP, GRPC, POSTGRES } protocol;
+    // The request in RESP, a protocol buffer or the parameter of a statement, with KEY in the place of the key.
     const char *format;
-    // In RESP the whole reply, and in gRPC a part of it.
+    // In RESP the whole reply, and otherwise a part of it.
     const char *reply;
-    // The path of the gRPC method, or NULL for RESP.
+    // The path of the gRPC method, or the SQL statement.
     const char *method;
     // Whether the reply is followed by WAITAOF.
     bool waits;
 } REQUESTS[] = {
-    {"get", "*2\r\n$3\r\nGET\r\n$16\r\n" KEY "\r\n", RESP_VALUE, NULL, false},
-    {"eval", "*4\r\n$4\r\nEVAL\r\n$33\r\nreturn redis.call('GET', KEYS[1])\r\n$1\r\n1\r\n$16\r\n" KEY "\r\n",
+    {"get", RESP, "*2\r\n$3\r\nGET\r\n$16\r\n" KEY "\r\n", RESP_VALUE, NULL, false},
+    {"eval", RESP, "*4\r\n$4\r\nEVAL\r\n$33\r\nreturn redis.call('GET', KEYS[1])\r\n$1\r\n1\r\n$16\r\n" KEY "\r\n",
      RESP_VALUE, NULL, false},
-    {"set", RESP_SET, "+OK\r\n", NULL, false},
-    {"set-waitaof", RESP_SET, "+OK\r\n", NULL, true},
+    {"set", RESP, RESP_SET, "+OK\r\n", NULL, false},
+    {"set-waitaof", RESP, RESP_SET, "+OK\r\n", NULL, true},
     // A RangeRequest is linearizable unless it says otherwise.
-    {"range", "\x0a\x10" KEY, VALUE, "/etcdserverpb.KV/Range", false},
-    {"put", "\x0a\x10" KEY "\x12\x40" VALUE, "", "/etcdserverpb.KV/Put", false},
+    {"range", GRPC, "\x0a\x10" KEY, VALUE, "/etcdserverpb.KV/Range", false},
+    {"put", GRPC, "\x0a\x10" KEY "\x12\x40" VALUE, "", "/etcdserverpb.KV/Put", false},
+    {"select", POSTGRES, KEY, VALUE, "SELECT value FROM strings WHERE key = $1", false},
+    {"upsert", POSTGRES, KEY, "INSERT 0 1",
+     "INSERT INTO strings VALUES ($1, '" VALUE "') ON CONFLICT (key) DO UPDATE SET value = excluded.value", false},
 };
 
 static struct client {
     int socket;
     uint32_t replies;
     double began;
-    // Whether the server owes a reply to WAITAOF, and whether a gRPC call has got the expected message.
+    // Whether the server owes a reply to WAITAOF, and whether the expected part of another reply has come.
     bool waiting, has_message;
     size_t filled;
     uint8_t input[BUFFER_BYTES];
@@ -80,6 +84,12 @@ static double now(void) {
 
 static void send_all(int socket, const void *bytes, size_t length) {
     if (send(socket, bytes, length, MSG_NOSIGNAL) != (ssize_t)length) err(1, "send");
+}
+
+static void read_more(struct client *client) {
+    ssize_t length = read(client->socket, client->input + client->filled, BUFFER_BYTES - client->filled);
+    if (length <= 0) errx(1, "the connection was closed, or a reply is too long");
+    client->filled += length;
 }
 
 // RESP
@@ -177,21 +187,80 @@ static bool take_grpc(struct client *client) {
     return ended;
 }
 
+// PostgreSQL, with a prepared statement and no password
+
+enum { PROTOCOL_3 = 3 << 16, TYPE_AND_LENGTH_BYTES = 5 };
+
+// Writes a message, and returns its end. The first message of a connection has no type.
+static uint8_t *put_message(uint8_t *to, char type, const void *body, size_t length) {
+    uint32_t size = htonl(sizeof size + length);
+    if (type) *to++ = type;
+    return mempcpy(mempcpy(to, &size, sizeof size), body, length);
+}
+
+// Reads up to the server's ReadyForQuery, if the input has it.
+static bool take_messages(struct client *client) {
+    bool is_ready = false;
+    uint8_t *message = client->input, *end = message + client->filled;
+    while (end - message >= TYPE_AND_LENGTH_BYTES) {
+        int length = 1 + (message[1] << 24 | message[2] << 16 | message[3] << 8 | message[4]);
+        if (end - message < length) break;
+        if (message[0] == 'E') errx(1, "PostgreSQL refuses the connection, or %s", request->method);
+        if (memmem(message, length, request->reply, strlen(request->reply))) client->has_message = true;
+        is_ready = message[0] == 'Z';
+        message += length;
+    }
+    client->filled = end - message;
+    memmove(client->input, message, client->filled);
+    return is_ready;
+}
+
+static void open_postgres(struct client *client) {
+    struct { uint32_t version; char settings[sizeof "user\0postgres\0"]; } __attribute__((packed)) startup = {
+        htonl(PROTOCOL_3), "user\0postgres\0"};
+    uint8_t bytes[BUFFER_BYTES];
+    send_all(client->socket, bytes, put_message(bytes, 0, &startup, sizeof startup) - bytes);
+    do read_more(client);
+    while (!take_messages(client));
+}
+
+// The first call prepares the statement `s`. Each call binds the key to it, runs it and commits.
+static void send_postgres(struct client *client, const char *key, uint8_t length) {
+    uint8_t body[BUFFER_BYTES], bytes[BUFFER_BYTES], *end = bytes;
+    if (client->replies == 0) {
+        end = put_message(end, 'P', body, sprintf((char *)body, "s%c%s%c%c%c", 0, request->method, 0, 0, 0));
+    }
+    const uint8_t before_key[] = {0, 's', 0, 0, 0, 0, 1, 0, 0, 0, length};
+    uint8_t *body_end = mempcpy(mempcpy(mempcpy(body, before_key, sizeof before_key), key, length), "\0", 2);
+    end = put_message(end, 'B', body, body_end - body);
+    end = put_message(end, 'E', "\0\0\0\0", 5);
+    end = put_message(end, 'S', "", 0);
+    send_all(client->socket, bytes, end - bytes);
+    client->has_message = false;
+}
+
+// Returns whether the input completes the call.
+static bool take_postgres(struct client *client) {
+    bool ended = take_messages(client);
+    if (ended && !client->has_message) errx(1, "%s found no row", request->method);
+    return ended;
+}
+
 // The load
 
 static void send_request(struct client *client) {
     static unsigned sent;
     char bytes[UINT8_MAX];
     int length = sprintf(bytes, request->format, sent++ % keys);
-    if (request->method) send_grpc(client, bytes, length);
+    if (request->protocol == GRPC) send_grpc(client, bytes, length);
+    else if (request->protocol == POSTGRES) send_postgres(client, bytes, length);
     else send_all(client->socket, bytes, length);
 }
 
 static bool receive(struct client *client) {
-    ssize_t length = read(client->socket, client->input + client->filled, BUFFER_BYTES - client->filled);
-    if (length <= 0) errx(1, "the connection was closed, or a reply is too long");
-    client->filled += length;
-    return request->method ? take_grpc(client) : take_resp(client);
+    read_more(client);
+    if (request->protocol == GRPC) return take_grpc(client);
+    return request->protocol == POSTGRES ? take_postgres(client) : take_resp(client);
 }
 
 static void open_client(struct client *client, struct sockaddr_in address, int poll) {
@@ -199,7 +268,8 @@ static void open_client(struct client *client, struct sockaddr_in address, int p
     if (connect(client->socket, (struct sockaddr *)&address, sizeof address) < 0) err(1, "connect");
     setsockopt(client->socket, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     epoll_ctl(poll, EPOLL_CTL_ADD, client->socket, &(struct epoll_event){EPOLLIN, {client}});
-    if (request->method) open_grpc(client);
+    if (request->protocol == GRPC) open_grpc(client);
+    if (request->protocol == POSTGRES) open_postgres(client);
 }
 
 static void record(const struct client *client, double time) {

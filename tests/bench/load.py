@@ -53,13 +53,21 @@ def write_checkpoints(server: Server, count: int = 1) -> None:
         server.wait_for_checkpoints()
 
 
+def fill(client: Path, server: Server) -> None:
+    """Writes all keys. Each run of `load.c` begins with the first key, so one run must reach the last."""
+    if server.program.kind != "etcd":
+        return server.fill(KEYS, VALUE)
+    side, seconds = Side("etcd", server, "put"), 2.0
+    while (rate := measure(client, side, seconds).rate) * seconds < KEYS:
+        seconds = 1.2 * KEYS / rate
+
+
 def measure(client: Path, side: Side, seconds: float, rate: float | None = None,
             task: Callable[[Server], None] | None = None) -> Sample:
     """Runs for `seconds`, or at a `rate` until the `task` is done."""
     server, ports = side.server, side.server.leader_first()
-    if server.program.kind != "quorate":
-        # `load.c` repeats WAITAOF with a timeout of 1 ms, which Redis notices only at this frequency.
-        server.ask(ports[0], "CONFIG", "SET", "hz", "500" if side.request.endswith("waitaof") else "10")
+    if server.program.kind == "redis-aof":
+        server.prepare_for_waitaof(side.request.endswith("waitaof"))
     words = [client, side.request, LOOPBACK, ",".join(str(ports[node]) for node in side.nodes), CLIENTS, seconds, KEYS]
     before, ticks = server.cpu_seconds_of_each(), stolen_and_total_ticks()
     with subprocess.Popen([*map(str, words), *([str(rate)] if rate else [])], stdout=subprocess.PIPE) as load:

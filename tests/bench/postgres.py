@@ -37,9 +37,12 @@ class Postgres(Server):
         command = [self.programs / name, "--username", "postgres", *map(str, words)]
         return subprocess.run(command, cwd=self.folder, user=USER, capture_output=True, text=True)
 
+    def query(self, query: str) -> str:
+        return self.tool("psql", "-h", LOOPBACK, "-p", self.ports[0], "-Atc", query).stdout.strip()
+
     def wait_for(self, query: str, answer: str) -> None:
         deadline = time.monotonic() + START_SECONDS
-        while self.tool("psql", "-h", LOOPBACK, "-p", self.ports[0], "-Atc", query).stdout.strip() != answer:
+        while self.query(query) != answer:
             if time.monotonic() > deadline or any(one.poll() is not None for one in self.processes):
                 raise SystemExit(f"PostgreSQL does not serve:\n{(self.folder / 'log').read_text()[-2000:]}")
             time.sleep(0.1)
@@ -58,13 +61,25 @@ class Postgres(Server):
         self.wait_for("select count(*) from pg_stat_replication where sync_state = 'quorum'", "2")
         return time.monotonic() - began
 
-    def cpu_seconds(self) -> float:
+    def fill(self, keys: int, value: str) -> None:
+        """Writes the rows that `load.c` asks for."""
+        self.query("create table strings (key text primary key, value text)")
+        key = "'key:' || lpad(number::text, 12, '0')"
+        self.query(f"insert into strings select {key}, '{value}' from generate_series(0, {keys - 1}) number")
+        self.query("vacuum analyze strings")
+        self.wait_for("select count(*) from strings", str(keys))
+
+    def cpu_seconds_of_each(self) -> list[float]:
         """Includes the running child processes, which do nearly all the work."""
-        ticks = 0
-        for server in self.processes:
-            for child in Path(f"/proc/{server.pid}/task/{server.pid}/children").read_text().split():
-                try:
-                    ticks += sum(map(int, Path(f"/proc/{child}/stat").read_text().rsplit(")", 1)[1].split()[11:13]))
-                except OSError:
-                    continue
-        return super().cpu_seconds() + ticks / os.sysconf("SC_CLK_TCK")
+        own = super().cpu_seconds_of_each()
+        return [seconds + cpu_seconds_of_children(one.pid) for seconds, one in zip(own, self.processes, strict=True)]
+
+
+def cpu_seconds_of_children(pid: int) -> float:
+    ticks = 0
+    for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
+        try:
+            ticks += sum(map(int, Path(f"/proc/{child}/stat").read_text().rsplit(")", 1)[1].split()[11:13]))
+        except OSError:
+            continue
+    return ticks / os.sysconf("SC_CLK_TCK")

@@ -185,7 +185,8 @@ class Server:
 
     def leader_first(self) -> list[int]:
         """The ports, beginning with that of the leader or primary."""
-        if (first := self.leader() if self.program.kind == "quorate" else self.ports[0]) is None:
+        find = {"quorate": self.leader, "etcd": self.etcd_leader}.get(self.program.kind, lambda: self.ports[0])
+        if (first := find()) is None:
             raise SystemExit(f"{self.program.name} has no leader")
         return sorted(self.ports, key=lambda port: port != first)
 
@@ -201,6 +202,10 @@ class Server:
         if (found := self.ask(port, "DBSIZE")) != f":{keys}\r\n":
             raise SystemExit(f"{self.program.name} answers DBSIZE with {found!r}, not {keys}")
         self.settle()
+
+    def prepare_for_waitaof(self, is_wanted: bool) -> None:
+        """The clients repeat WAITAOF with a timeout of 1 ms, which Redis notices only at its highest frequency."""
+        self.ask(self.ports[0], "CONFIG", "SET", "hz", "500" if is_wanted else "10")
 
     def configure(self, settings: dict[str, str]) -> None:
         for port in self.ports:
