@@ -265,6 +265,14 @@ fn any_other_url_is_refused_as_a_path() {
     }
 }
 
+#[test]
+fn a_bad_path_in_a_flag_is_refused_with_its_reason() {
+    for flag in ["--data", "--log-file"] {
+        let refused = quorate(&["config", "7", flag, "$FOLDER/x"]);
+        expect_refusal(&refused, 2, &["$FOLDER/x", "variables in a path are not expanded"]);
+    }
+}
+
 mod slow {
     use super::*;
 

@@ -211,7 +211,9 @@ fn from_flag(flag: &Arg, given: &ArgMatches) -> Option<Setting> {
     let id = flag.get_id().as_str();
     let values =
         given.get_raw(id).filter(|_| given.value_source(id) == Some(ValueSource::CommandLine))?;
-    let value = normalized(flag, values.collect::<Vec<_>>().join(",".as_ref()));
+    // The first pass drops an invalid value. The second pass reports it, with the reason.
+    let values = Some(Vec::from_iter(values)).filter(|values| !values.is_empty())?;
+    let value = normalized(flag, values.join(",".as_ref()));
     Some(Setting { name: name_of(flag).to_owned(), value, origin: Origin::Flag })
 }
 
