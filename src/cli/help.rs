@@ -139,7 +139,9 @@ fn on_one_line(flag: Arg) -> Arg {
     if is_switch(&flag) {
         return flag;
     }
-    if let [default] = flag.get_default_values() {
+    if let [default] = flag.get_default_values()
+        && !default.is_empty()
+    {
         let default = with_units(&default.to_string_lossy());
         let shown = if default.len() > DEFAULT_LEN_MAX { "see man" } else { &default };
         line += &format!(" [default: {shown}]");

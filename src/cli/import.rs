@@ -104,7 +104,7 @@ pub(crate) struct ImportFlags {
     #[arg(long)]
     skip_functions: bool,
 
-    /// List all keys that are left out in this new file
+    /// List the keys that are left out in this new file
     ///
     /// Each line has the database, the reason and the key, separated by tabs.
     #[arg(long, value_name = "FILE")]

@@ -3,7 +3,7 @@
 named! {
     /// A planted bug.
     Mutant {
-        // The strong databases. The rules L1 to L20 are those of `docs/internals`.
+        // The strong databases. The rules with names like L1 are those of `docs/internals`.
         /// L2: a deposed leader keeps the changes that were not committed.
         NoUndo => "no_undo",
         /// L3: a leader shows changes that are not committed.

@@ -58,7 +58,7 @@ fn row(flag: &Arg) -> String {
         meaning += &format!(" In CONFIG: `{}`.", spec.name);
     }
     let default = match flag.get_default_values() {
-        [value] => format!("`{}`", with_units(&value.to_string_lossy())),
+        [value] if !value.is_empty() => format!("`{}`", with_units(&value.to_string_lossy())),
         _ if is_switch(flag) => "`false`".to_owned(),
         _ => described_default.strip_suffix(']').unwrap_or_default().to_owned(),
     };

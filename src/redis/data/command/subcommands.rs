@@ -57,7 +57,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "client|list" -2 Connection [] "admin noscript loading stale" "connection"
         "CLIENT LIST [TYPE t] [ID n ...]" "List this node's connections, and those of other nodes that have a name";
     "client|no-evict" 3 Connection [] "admin noscript loading stale" "connection"
-        "CLIENT NO-EVICT ON|OFF" "Do nothing: clients are never evicted";
+        "CLIENT NO-EVICT ON|OFF" "Do nothing: max-memory-clients spares no client";
     "client|no-touch" 3 Connection [] "noscript loading stale" "connection"
         "CLIENT NO-TOUCH ON|OFF" "Keep this client's requests from counting as uses of their keys";
     "client|pause" -3 Connection [] "admin noscript loading stale" "connection"

@@ -156,7 +156,7 @@ const ROWS: &[Spec] = &specs! {
         "TOUCH key [key ...]" "Same as EXISTS"
         leaderless => Function(run::keys::exists);
     "type" 2 Data [1 0 1 Look] "readonly fast" "keyspace"
-        "TYPE key" "Return string, hash, list, set, zset or stream; none if there is no key"
+        "TYPE key" "Return the type, such as string or hash; none if there is no key"
         leaderless => Function(|t, a, r| read(t, a, Action::Type, r));
     "object" -2 Data [] "" ""
         "OBJECT ENCODING key" "Show how Redis would store the value";
@@ -316,7 +316,7 @@ const ROWS: &[Spec] = &specs! {
     "replconf" -1 Server [] "admin noscript loading stale allow_busy" ""
         "REPLCONF [option value ...]" "For a Redis replica: describe itself before PSYNC, or acknowledge an offset";
     "slowlog" -2 Server [] "" ""
-        "SLOWLOG GET|LEN|RESET [count]" "Show slow requests, timed from arrival to reply";
+        "SLOWLOG GET|LEN|RESET [count]" "Show the requests that took long to execute";
     "hotkeys" -2 Server [] "" ""
         "HOTKEYS START|GET|STOP|RESET" "Find the keys that take the most time or traffic";
     "latency" -2 Server [] "" ""

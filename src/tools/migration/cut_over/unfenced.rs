@@ -56,7 +56,8 @@ impl Unfenced<'_> {
         let (source, to) = (&self.report.source, &self.report.to);
         if shards.iter().any(|shard| shard.source.is_none()) {
             return Err(Halt::failed(format!(
-                "only some shards of {to} still follow; if a cut-over was opening it, run `quorate promote --detach`"
+                "only some shards of {to} still follow; if a cut-over was opening it, run \
+                 `quorate promote --detach {to}`"
             )));
         } else if !shards.iter().all(ShardStatus::has_complete_copy) {
             return Err(Halt::failed(format!(

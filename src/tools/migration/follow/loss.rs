@@ -117,7 +117,10 @@ pub(crate) fn check(
     };
     let advice = match shards[0].standby_source() {
         Some(_) => format!("So {}", advice_for_standby()),
-        None => "To keep it and take writes, run `quorate promote --detach`".to_owned(),
+        None => format!(
+            "To keep it and take writes, run `quorate promote --detach {}`",
+            target.nodes.addresses
+        ),
     };
     Err(Failure::Refused(format!(
         "{} has {}{copy}. The source shows {shown}, so it may have lost its data, and a new copy would delete \

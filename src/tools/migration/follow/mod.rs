@@ -136,8 +136,8 @@ pub(crate) fn finish_switch(
 /// Ends the process. That needs no care, because the target is consistent after every batch.
 fn interrupt(report: &Report, signal: i32) {
     report.warn(format_args!(
-        "interrupted; {} keeps following, and refuses writes. Run the same command to resume, or \
-         `quorate promote --detach` to open it",
+        "interrupted; {0} keeps following, and refuses writes. Run the same command to resume, or \
+         `quorate promote --detach {0}` to open it",
         report.to
     ));
     // This returns only for an unknown signal.
