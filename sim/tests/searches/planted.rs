@@ -3,7 +3,9 @@
 
 use base::probe::Mutant;
 use sim::{
-    case::{Case, Fault, FaultKind, Feature, MoveStep, Options, Severity, Shards, When},
+    case::{
+        Case, Fault, FaultKind, Feature, MoveStep, OlderDisks, Options, Severity, Shards, When,
+    },
     oracle::Kind,
     runner::{Simulator, run_case},
 };
@@ -33,12 +35,20 @@ fn the_oracles_for_shards_find_planted_bugs() {
     }
 }
 
-/// Few drawn cases show this bug, so the search varies the random numbers of one that suits it.
+/// Few drawn cases show this bug. The disks must be copied when the first shard lists a second one and still has all
+/// slots, and the second shard must stay until the end.
 #[test]
 fn the_oracle_for_older_disks_finds_a_shard_that_serves_too_early() {
+    let draw = |seed| {
+        let case = Case::draw_with(seed, Options::with(&[Feature::Shards]));
+        let older_disks = Some(OlderDisks::OfShard { after_steps: 9 + seed % 4, is_cold: true });
+        let shards =
+            case.shards.clone().map(|it| Shards { older_disks, commands: 2, workers: 1, ..it });
+        Case { faults: Vec::new(), oversized: None, shards, ..case }
+    };
     let failure = |case: &Case| run_case(case, Simulator::Event, false).failure;
     base::probe::plant(Some(Mutant::ServesUnsure));
-    let mut cases = (0..150).map(|seed| Case { seed, ..Case::draw_shards(113, None) });
+    let mut cases = (0..1000).map(draw);
     let found = cases.find(|case| failure(case).is_some_and(|it| it.oracle == "older disks"));
     base::probe::plant(None);
     assert_eq!(found.as_ref().map(failure), Some(None));
