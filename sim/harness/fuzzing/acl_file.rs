@@ -15,7 +15,8 @@ pub fn acl_file(bytes: &[u8]) {
     };
     let mut encoded = Vec::new();
     file.encode(Body::of(&mut encoded));
-    assert_eq!(AclFile::decode(&mut Fields::of(&encoded)).as_ref(), Some(&file));
+    let received = AclFile::decode(&mut Fields::of(&encoded)).expect("a node reads what it sends");
+    assert!(received.digest() == file.digest() && received.users().eq(file.users()));
 
     let lines =
         file.users().flat_map(|(name, rules)| [b"user ", name, b" ", rules, b"\n"].concat());
