@@ -380,6 +380,12 @@ impl<D: Disk> Scanner<'_, '_, D> {
         let bytes = reader.bytes(self.disk, 0, HEADER_SIZE)?;
         let Some(header) = Header::decode(kind, bytes) else {
             self.guess_seed(kind, first, &mut reader, true)?;
+
+            // A frame in the place of the header is intact, so the caller would not notice the damage.
+            if matches!(reader.step(self.disk)?, Step::Frame(_)) {
+                self.find(kind, first, 0, next, Fault::Bad);
+            }
+            reader.go(0, next);
             return Ok(Some(reader));
         };
         if let Some(fault) = self.refusal(&header) {

@@ -41,6 +41,25 @@ fn repair() -> Mode {
     Mode::Repair { suffix: "7".to_owned() }
 }
 
+/// The frames of such a file are intact, but the header that a start writes again would overwrite the first of them.
+#[test]
+fn a_file_that_begins_with_its_first_frame_is_damaged() {
+    const HEADER_SIZE: usize = 40;
+    let (_, disk) = played(0);
+    let has_frames =
+        |(name, bytes): &(String, Vec<u8>)| name != "identity" && bytes.len() > HEADER_SIZE;
+    let files = Vec::from_iter(files(&disk).into_iter().filter(has_frames));
+    assert!(!files.is_empty());
+    for (name, bytes) in files {
+        let mut disk = disk.clone();
+        disk.put(&name, &bytes[HEADER_SIZE..]);
+        let refused = replay(&mut disk, &Mode::Normal).map(drop);
+        assert_matches!(refused, Err(OpenError::Damage(found)) if found[0].file == name, "{name}");
+        let (_, repaired) = replay(&mut disk, &repair()).expect("a repair");
+        assert_eq!(reopen(&mut disk).1, repaired, "{name}");
+    }
+}
+
 /// Flips a bit in each byte in turn. The result must be reported damage, a log that is cut above all marks, or no
 /// change.
 fn flip_everything(script: usize) {
