@@ -133,9 +133,14 @@ impl Process {
         assert!(status.success(), "{kill}");
     }
 
-    /// Waits until the process has ended.
+    /// Waits until the process has ended, and all its output has been read.
     pub(crate) fn wait(&mut self) -> ExitStatus {
-        wait_for("the end of a process", || self.child.try_wait().expect("it is our child"))
+        let status =
+            wait_for("the end of a process", || self.child.try_wait().expect("it is our child"));
+        // A reading thread shares its text until it reaches the end of the pipe.
+        let is_read = |text: &Arc<Mutex<String>>| Arc::strong_count(text) == 1;
+        wait_until("the end of its output", || is_read(&self.stdout) && is_read(&self.stderr));
+        status
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
