@@ -1,18 +1,16 @@
 //! The crate `redis` in Sentinel mode, with a password and TLS. `tests/ecosystem/connect/run` tests other clients.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use os::tls::{Secret, authorities};
 use redis::{
-    Commands as _, Connection, IntoConnectionInfo as _, RedisResult, TlsCertificates, TlsMode,
+    Commands as _, IntoConnectionInfo as _, RedisResult, TlsCertificates, TlsMode,
     sentinel::{SentinelClient, SentinelClientBuilder, SentinelServerType},
 };
 
 use super::common::{
     Client, Nodes, Process, free_ports, private_file, wait_for, wait_for_strong, wait_until,
 };
-
-const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts three nodes that require a password, and a client that knows only their sentinel ports.
 fn start() -> (Nodes, SentinelClient) {
@@ -48,17 +46,11 @@ fn start() -> (Nodes, SentinelClient) {
     (nodes, client.build().expect("valid options"))
 }
 
-fn connect(client: &mut SentinelClient) -> RedisResult<Connection> {
-    let connection = client.get_connection()?;
-    connection.set_read_timeout(Some(TIMEOUT))?;
-    Ok(connection)
-}
-
 #[test]
 fn a_client_goes_on_when_its_node_is_killed() -> RedisResult<()> {
     let (mut nodes, mut client) = start();
     let mut connection = wait_for("a first write", || {
-        let mut connection = connect(&mut client).ok()?;
+        let mut connection = client.get_connection().ok()?;
         connection.set::<_, _, ()>("before", 1).ok().map(|()| connection)
     });
     let told: String = redis::cmd("INFO").arg("server").query(&mut connection)?;
@@ -68,10 +60,10 @@ fn a_client_goes_on_when_its_node_is_killed() -> RedisResult<()> {
     nodes.kill(used);
     assert!(connection.set::<_, _, ()>("after", 2).is_err());
     wait_until("a write at another node", || {
-        connect(&mut client).and_then(|mut next| next.set::<_, _, ()>("after", 2)).is_ok()
+        client.get_connection().and_then(|mut next| next.set::<_, _, ()>("after", 2)).is_ok()
     });
     println!("redis-rs went on after {:?}", killed.elapsed());
-    assert_eq!(connect(&mut client)?.mget::<_, [u8; 2]>(&["before", "after"])?, [1, 2]);
+    assert_eq!(client.get_connection()?.mget::<_, [u8; 2]>(&["before", "after"])?, [1, 2]);
     Ok(())
 }
 

@@ -81,10 +81,9 @@ pub(crate) fn url(port: u16) -> String {
     format!("redis://127.0.0.1:{port}")
 }
 
+/// The connection has no timeout, because a read with one [can be interrupted](Uninterrupted).
 pub(super) fn connect(port: u16) -> RedisResult<Connection> {
-    let connection = redis::Client::open(url(port))?.get_connection()?;
-    connection.set_read_timeout(Some(PATIENCE))?;
-    Ok(connection)
+    redis::Client::open(url(port))?.get_connection()
 }
 
 /// Returns the command whose words are separated by spaces.
@@ -95,9 +94,9 @@ fn command(words: &str) -> redis::Cmd {
 }
 
 /// Repeats a read that the exit of another test's process has interrupted, which the redis crate does not.
-struct Uninterrupted(TcpStream);
+struct Uninterrupted<'a>(&'a mut TcpStream);
 
-impl Read for Uninterrupted {
+impl Read for Uninterrupted<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             match self.0.read(buffer) {
@@ -111,6 +110,10 @@ impl Read for Uninterrupted {
 pub(crate) fn ask(port: u16, words: &str) -> RedisResult<Value> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(PATIENCE))?;
+    ask_on(&mut stream, words)
+}
+
+pub(super) fn ask_on(stream: &mut TcpStream, words: &str) -> RedisResult<Value> {
     stream.write_all(&command(words).get_packed_command())?;
     redis::Parser::new().parse_value(Uninterrupted(stream))?.extract_error()
 }

@@ -1,12 +1,16 @@
 //! `quorate import --follow` and `--cut-over` of real Redis servers that lack PSYNC and CONFIG, as managed ones do.
 
 use std::{
+    net::TcpStream,
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     thread,
     time::{Duration, Instant},
 };
 
-use super::import_follow::{follow, wait_for_output};
+use super::{
+    cut_over::ask_on,
+    import_follow::{follow, wait_for_output},
+};
 use crate::{
     backups::address,
     common::{Nodes, Outcome, PATIENCE, Process, installed, quorate, wait_until},
@@ -61,15 +65,13 @@ fn figure(redis: &Redis, name: &str) -> u64 {
 /// those that were answered.
 pub(super) fn writing<T>(port: u16, request: &str, during: impl FnOnce(&AtomicU64) -> T) -> T {
     let (is_done, answered, begun) = (AtomicBool::new(false), AtomicU64::new(0), Instant::now());
-    let client = redis::Client::open(("127.0.0.1", port)).expect("an address");
-    let mut connection = client.get_connection().expect("a server");
-    connection.set_read_timeout(Some(Duration::from_secs(5))).expect("a socket");
-    let words = Vec::from_iter(request.split(' '));
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a server");
+    stream.set_read_timeout(Some(Duration::from_secs(5))).expect("a socket");
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_done.load(Relaxed) && begun.elapsed() < 4 * PATIENCE {
                 let next = answered.load(Relaxed) + 1;
-                if redis::cmd(words[0]).arg(&words[1..]).arg(next).exec(&mut connection).is_err() {
+                if ask_on(&mut stream, &format!("{request} {next}")).is_err() {
                     return;
                 }
                 answered.store(next, Relaxed);
