@@ -61,6 +61,8 @@ struct Run<'w, 'c> {
     /// The nodes that take the client's requests.
     nodes: Vec<usize>,
     reference: Cluster,
+    /// The latest reply that shows a request as not served.
+    refusal: Option<Reply>,
 }
 
 /// Why the run does not go on.
@@ -81,7 +83,7 @@ pub(super) fn run(world: &mut World<'_>) -> Result<(), Failure> {
     reference.advance(Millis(100));
     let _ = (take_reached(), take_heard());
     let (chance, nodes) = (Chance::new(world.case.seed, "backlog", 0), writable_nodes(world));
-    match (Run { world, chance, nodes, reference }).all_steps() {
+    match (Run { world, chance, nodes, reference, refusal: None }).all_steps() {
         Err(Stop::Failed(failure)) => Err(failure),
         Ok(()) | Err(Stop::InDoubt) => Ok(()),
     }
@@ -404,7 +406,8 @@ impl Run<'_, '_> {
             }
             step(self.world)?;
         }
-        Err(Failure::new(Kind::Liveness, ORACLE, "the requests for the backlog are not served"))
+        let detail = format!("the requests for the backlog are not served: {:?}", self.refusal);
+        Err(Failure::new(Kind::Liveness, ORACLE, &detail))
     }
 
     /// Returns the replies to `count` requests, or `None` if some were not served.
@@ -438,7 +441,11 @@ impl Run<'_, '_> {
             Reply::Error(error) => ERRORS.iter().any(|it| error.starts_with(it)),
             _ => true,
         };
-        Ok(replies.filter(|all| all.iter().all(is_served)).map(|mut all| all.split_off(1)))
+        if let Some(refusal) = replies.iter().flatten().find(|reply| !is_served(reply)) {
+            self.refusal = Some(refusal.clone());
+            return Ok(None);
+        }
+        Ok(replies.map(|mut all| all.split_off(1)))
     }
 
     /// Runs requests at the node that spills nothing.

@@ -11,6 +11,8 @@ const IDENTITY: &str = "identity";
 const FLIPS: [usize; 6] = [0, 1, 1, 1, 1, 3];
 /// The size that a small disk reports.
 const DISK_SIZE: u64 = 1 << 20;
+/// The size and the free bytes that a disk reports once it is no longer small.
+const AMPLE_SIZE: u64 = 1 << 40;
 /// The bytes that a small disk has for the writes between two measurements.
 const SPARE_BYTES: u64 = 64 * 1024;
 const MEASURE_US: u64 = 1_000_000;
@@ -84,10 +86,13 @@ impl World<'_> {
             }
             let room =
                 if damaged_names(&mut host.drive).is_empty() { wanted + SPARE_BYTES } else { 0 };
-            let free = Space::reserve(DISK_SIZE) + room;
-            let space =
-                Space { fullness: Fullness::Fine, bytes: is_small.then_some((free, DISK_SIZE)) };
-            node.handle_measured(now, Measured { space, ..Measured::default() });
+            let small = [Some((Space::reserve(DISK_SIZE) + room, DISK_SIZE))];
+            // A node forgets its last figure if it gets none, even during a checkpoint. Its peers need a new one.
+            let ample = [None, Some((AMPLE_SIZE, AMPLE_SIZE))];
+            for &bytes in if is_small { &small[..] } else { &ample } {
+                let space = Space { fullness: Fullness::Fine, bytes };
+                node.handle_measured(now, Measured { space, ..Measured::default() });
+            }
             self.turn(id);
         }
     }

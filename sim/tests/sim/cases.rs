@@ -539,4 +539,22 @@ mod slow {
             .expect("a case");
         assert_eq!(run_twice(&case, Simulator::Event).failure, None);
     }
+
+    /// The disks were small, and then a leader needs the one follower that has reported its disk as small.
+    #[test]
+    fn a_leader_learns_that_the_disks_are_ample_again() {
+        let case =
+            Case::from_json(include_str!("../../cases/exact/backlog_after_small_disks.json"))
+                .expect("a case");
+        assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+    }
+
+    /// A cut-over is killed while it extends its pause to a year, and the tool that follows subscribes after that.
+    #[test]
+    fn a_copy_has_no_age_while_a_pause_prevents_the_first_event() {
+        let case =
+            Case::from_json(include_str!("../../cases/exact/pause_before_the_first_event.json"))
+                .expect("a case");
+        assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+    }
 }

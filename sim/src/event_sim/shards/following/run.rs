@@ -258,7 +258,11 @@ impl Run<'_> {
     }
 
     fn await_young_copy(&mut self, side: Side) -> Result<(), Failure> {
+        let end = self.world.now_us() + TIMEOUT;
         self.wait_for("age", |run| {
+            if run.managed.iter().any(|it| it.hides_age_until(end)) {
+                return None;
+            }
             let node = copies::stale_node(&run.world, side)?;
             let of_tool = || format!("the tool {}", run.follower.last_words);
             let words = run.operator.as_ref().map_or_else(of_tool, Operator::last_words);

@@ -68,6 +68,11 @@ impl<'a> ManagedRedis<'a> {
         self.writers.hurry(now);
     }
 
+    /// Whether a pause keeps the tool from getting its first event until the time `end`. Without one, it claims no age.
+    pub(super) fn hides_age_until(&self, end: u64) -> bool {
+        self.server.is_paused(end) && self.server.owes_first_event()
+    }
+
     /// Whether a writer has ignored the request to stop.
     pub(super) const fn has_straggled(&self) -> bool {
         self.writers.has_straggled

@@ -39,6 +39,7 @@ struct Client {
     end: EndId,
     db: StrongDb,
     patterns: Vec<Vec<u8>>,
+    has_events: bool,
     input: Vec<u8>,
     output: Vec<u8>,
 }
@@ -60,6 +61,12 @@ impl<'a> Server<'a> {
         now < self.paused_until
     }
 
+    /// Whether there are subscribers, and none of them has got an event.
+    pub(super) fn owes_first_event(&self) -> bool {
+        self.clients.iter().any(|client| !client.patterns.is_empty())
+            && !self.clients.iter().any(|client| client.has_events)
+    }
+
     pub(super) fn begin_fault(&mut self, world: &mut World<'_>, kind: SourceFaultKind) {
         match kind {
             SourceFaultKind::Drop { only_subscribers } => {
@@ -79,8 +86,8 @@ impl<'a> Server<'a> {
         let (now, ends) = (world.now_us(), self.known_ends..world.net.ends.len());
         self.known_ends = ends.end;
         for end in ends.filter(|end| world.net.place(*end) == self.host) {
-            let (patterns, input, output) = Default::default();
-            self.clients.push(Client { end, db: StrongDb::FIRST, patterns, input, output });
+            let (db, (patterns, has_events, input, output)) = (StrongDb::FIRST, Default::default());
+            self.clients.push(Client { end, db, patterns, has_events, input, output });
         }
         self.publish();
         for at in 0..self.clients.len() {
@@ -171,11 +178,12 @@ impl<'a> Server<'a> {
     /// Queues the new events for the subscribers. A pattern matches whatever begins like it.
     fn publish(&mut self) {
         for [channel, text] in self.store.published.drain(..) {
-            for Client { patterns, output, .. } in &mut self.clients {
+            for Client { patterns, has_events, output, .. } in &mut self.clients {
                 let matches = |pattern: &&Vec<u8>| {
                     channel.starts_with(pattern.split(|it| *it == b'*').next().unwrap_or_default())
                 };
                 for pattern in patterns.iter().filter(matches) {
+                    *has_events = true;
                     append_request(&[&b"pmessage"[..], pattern, &channel, &text], output);
                 }
             }
