@@ -24,7 +24,7 @@ const OF_OTHERS: &[(&str, &str, &str)] = &[
     ("develop/sentinel-clients", "Celery", "--without-gossip --without-heartbeat --without-mingle"),
     ("evidence/failover", "Celery", "--without-gossip --without-heartbeat --without-mingle"),
     ("evidence/failover", "Redis Sentinel", "down-after-milliseconds failover-timeout"),
-    ("evidence/failover", "the benchmarks", "--fault --only redis-guarded"),
+    ("evidence/failover", "the benchmarks", "redis-guarded"),
     ("evidence/testing", "a model for embeddings", "all-mpnet-base-v2"),
     ("internals/development", "Cargo", "--profile --test --workspace aarch64-apple-darwin"),
     ("internals/simulator", "the simulator", "all-commands"),
