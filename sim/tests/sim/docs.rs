@@ -9,15 +9,18 @@ const FOREIGN: &[&str] = &["release", "test"];
 
 /// Flags of the servers and benchmarks, which may appear only in [`FIGURES`].
 const OF_BENCHMARKS: &[&str] = &[
+    "etcd",
     "follower-lease",
     "fsync",
     "gib",
     "model",
     "only",
     "own-core",
+    "pipelines",
     "postgres",
     "prefix",
     "quorate",
+    "round-trips",
     "rounds",
     "script-timeout",
     "seconds",
