@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use super::{
-    cut_over::{text, url},
+    cut_over::{connect, text, url},
     import_follow::follow,
 };
 use crate::{
@@ -26,7 +26,9 @@ pub(crate) fn standby_of(source: &Nodes, count: u16) -> Nodes {
 }
 
 pub(super) fn wait_for_status(nodes: &Nodes, words: &str) {
-    wait_until(words, || text(nodes.ports[0], "STATUS").contains(words));
+    // A node that is still loading answers with an error.
+    let status = || redis::cmd("STATUS").query::<String>(&mut connect(nodes.ports[0])?);
+    wait_until(words, || status().is_ok_and(|status| status.contains(words)));
 }
 
 #[track_caller]
