@@ -86,8 +86,14 @@ impl<'a> Server<'a> {
         let (now, ends) = (world.now_us(), self.known_ends..world.net.ends.len());
         self.known_ends = ends.end;
         for end in ends.filter(|end| world.net.place(*end) == self.host) {
-            let (db, (patterns, has_events, input, output)) = (StrongDb::FIRST, Default::default());
-            self.clients.push(Client { end, db, patterns, has_events, input, output });
+            self.clients.push(Client {
+                end,
+                db: StrongDb::FIRST,
+                patterns: Vec::new(),
+                has_events: false,
+                input: Vec::new(),
+                output: Vec::new(),
+            });
         }
         self.publish();
         for at in 0..self.clients.len() {
